@@ -1,5 +1,6 @@
-"""An unmodified Django application moves to PostgreSQL under load, and keeps every acknowledged write."""
+"""An unmodified Django application moves to another engine, keeps every acknowledged write, and works as before."""
 
+import itertools
 import json
 import sys
 import time
@@ -15,13 +16,13 @@ CHANGES_PER_WAIT = sized(15, 200, 200)
 
 
 class Site:
-    def __init__(self, scene, database):
+    def __init__(self, scene, database, app="shop"):
         self.scene = scene
-        self.database = database
+        self.environment = {"DATABASE_URL": database.url, "APP": app}
         self.workers = []
 
     def launch(self, *arguments):
-        return self.scene.launch([sys.executable, MANAGE, *arguments], {"DATABASE_URL": self.database.url})
+        return self.scene.launch([sys.executable, MANAGE, *arguments], self.environment)
 
     def manage(self, *arguments):
         process = self.launch(*arguments)
@@ -108,3 +109,30 @@ def test_later_migrations_run_on_the_moved_database(scene, source, target):
         for table in a.tables():
             assert printed_schema(b, table) == printed_schema(a, table), table
     new.manage("migrate", "contenttypes", "zero")
+
+
+MOVES = [(*pair, way) for pair in itertools.permutations(("sqlite", *SERVERS), 2) for way in ("migrated", "created")]
+
+
+@each(*sized([("postgres", "sqlite", "created")], [it for it in MOVES if "sqlite" in it], MOVES))
+def test_every_field_type_works_after_a_move(scene, source, target, way):
+    a, b = scene.database(source), scene.database(target)
+    old, new = Site(scene, a, "fields"), Site(scene, b, "fields")
+    old.manage("migrate", "--run-syncdb")
+    old.manage("fill")
+    if way == "migrated":
+        new.manage("migrate", "--run-syncdb")
+    notes = scene.run("sync", a, b, *(["--create"] if way == "created" else [])).stderr
+    if (target, way) == ("postgres", "created"):
+        # Only the models know which bigint is a duration.
+        assert "fields_thing.duration" in notes
+        b.sql("ALTER TABLE fields_thing ALTER COLUMN duration TYPE interval USING duration * interval '1 microsecond'")
+    scene.run("diff", a, b)
+    wanted, found = (json.loads(site.manage("use")) for site in (old, new))
+    wrong = {
+        f"{question} {when} the writes": (answer, found[when][question])
+        for when, answers in wanted.items()
+        for question, answer in answers.items()
+        if answer != found[when][question]
+    }
+    assert not wrong, wrong

@@ -97,9 +97,13 @@ def change_rows(scene, engine, target, keys):
     creates = [f"CREATE TABLE {t} (n int, id {types[t]}, part int, PRIMARY KEY (part, id))" for t in types]
     a = scene.database(engine, *lenient, *creates)
     b = scene.database(target)
+    rows = {t: ", ".join(f"({n}, {key}, 1)" for n, key in enumerate(keys[types[t]])) for t in types}
+    # A's values at the start decide whether SQLite gets columns for long numbers.
+    a.sql(*lenient, *(f"INSERT INTO {t} VALUES {rows[t]}" for t in types))
     sync = scene.step(a.follower_url, b, "--create", "--yes", check=False).settle()
     sync.compared.clear()
-    rows = {t: ", ".join(f"({n}, {key}, 1)" for n, key in enumerate(keys[types[t]])) for t in types}
+    a.sql(*lenient, *(f"DELETE FROM {t}" for t in types))
+    sync.settle()
     summary = " UNION ALL ".join(f"SELECT '{t}', n, part FROM {t}" for t in types)
     for change in ("INSERT INTO {} VALUES {}", "UPDATE {} SET n = n + 9", "UPDATE {} SET part = 2", "DELETE FROM {}"):
         a.sql(*lenient, *(change.format(t, rows[t]) for t in types))

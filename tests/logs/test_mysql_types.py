@@ -32,7 +32,9 @@ def as_bits(printed, stored):
 
 
 def as_time(printed, stored):
-    return re.sub(r"\.0*$|(\.\d*?)0+$", r"\1", printed.decode()) == stored
+    """A fraction has six digits, unless it is zero."""
+    whole, _, fraction = printed.decode().partition(".")
+    return f"{whole}.{fraction:0<6}".removesuffix(".000000") == stored
 
 
 def as_document(printed, stored):

@@ -7,6 +7,12 @@ from contextlib import suppress
 from harness import each
 from sessions import DRIVER_ERRORS
 
+
+def with_six_digits(time):
+    whole, _, fraction = time.partition(".")
+    return f"{whole}.{fraction:0<6}" if fraction else whole
+
+
 # The types that have a canonical form of their own, and how to get from psql's text to what SQLite stores.
 CONVERTED = {
     "bool": (["t", "f"], lambda text: int(text == "t")),
@@ -22,9 +28,9 @@ CONVERTED = {
     "text": (["NULL", "a\\b'\n😀"], str),
     "uuid": (["123E4567-E89B-12D3-A456-426655440000"], str),
     "date": (["2024-02-29", "0044-03-15 BC"], str),
-    "time": (["23:59:59.12", "24:00"], str),
-    "timestamp": (["2024-02-03 12:00:00.5", "infinity"], str),
-    "timestamptz": (["2024-02-03 12:00:00.5+05:30"], lambda text: text.removesuffix("+00")),
+    "time": (["23:59:59.12", "24:00"], with_six_digits),
+    "timestamp": (["2024-02-03 12:00:00.5", "infinity"], with_six_digits),
+    "timestamptz": (["2024-02-03 12:00:00.5+05:30"], lambda text: with_six_digits(text.removesuffix("+00"))),
     "json": (['{"b": 1,  "a": 1.50}'], str),
     "jsonb": (['{"b": 1, "a": 1.50}'], lambda text: text.replace(" ", "")),
 }
@@ -213,7 +219,12 @@ def test_every_type_arrives_as_psql_prints_it(scene, mode, target):
     if target == "postgres":
         create(b)
     addresses = (a.follower_url, b.follower_url)
+    # SQLite gets a column for long numbers only if A has one at the start.
+    a.sql(
+        *(f'INSERT INTO {table} (id, "numeric") VALUES (-1, {literal("numeric", 1)})' for table in ("plain", "domains"))
+    )
     sync = mode == "log" and scene.step(*addresses, "--create", "--yes", check=False).settle()
+    a.sql("DELETE FROM plain; DELETE FROM domains")
     for script in changes(keys):
         a.sql(script)
         if sync:

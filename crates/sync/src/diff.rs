@@ -20,7 +20,7 @@ use super::event::{Event, Events};
 use super::find::snapshot::Snapshot;
 use super::options::DiffOptions;
 use super::pair::shadows;
-use super::pair::{NotCompared, Pair, Pairs};
+use super::pair::{NotCompared, Pair, Pairs, times};
 use super::sides::Sides;
 use crate::compare::{Found, LOOKED_UP, Totals, compare, rows_of_both};
 use crate::contention::is_unreadable;
@@ -46,6 +46,8 @@ pub struct DiffReport {
     pub not_compared: Vec<NotCompared>,
     /// The constraints that an unfinished `--create` has yet to add to B, as `table.name`.
     pub missing_constraints: Vec<String>,
+    /// The columns, as `table.column`, whose times have digits beyond the microsecond. Those digits are not compared.
+    pub truncated_times: Vec<String>,
 }
 
 impl DiffReport {
@@ -154,12 +156,17 @@ fn diff_once(
         events(Event::Note(&warning));
     }
     estimate(sides, &pairs, events);
+    let truncated_times = times::check(sides, &pairs.pairs, &mut |_| {})?;
     let first = first_looks(sides, &pairs, options, events);
     let report = first.and_then(|first| recheck(sides, &pairs, first, options));
     let ended = sides.both(|end, _| end.end());
     let report = report?;
     ended?;
-    Ok(DiffReport { missing_constraints: bare::missing(sides, &pairs.pairs)?, ..report })
+    Ok(DiffReport {
+        missing_constraints: bare::missing(sides, &pairs.pairs)?,
+        truncated_times,
+        ..report
+    })
 }
 
 /// Compares all tables, in one snapshot of each side.

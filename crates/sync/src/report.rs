@@ -21,6 +21,8 @@ pub struct SyncReport {
     pub not_synced: Vec<NotCompared>,
     /// Tables that were left out under [`SyncOptions::pause_tables`](crate::SyncOptions::pause_tables).
     pub paused: Vec<Finding>,
+    /// The columns, as `table.column`, whose times have digits beyond the microsecond. Those digits are not compared.
+    pub truncated_times: Vec<String>,
 }
 
 /// What a sync did to a table.

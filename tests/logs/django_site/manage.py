@@ -1,6 +1,7 @@
 """A shop on Django's own backends, which knows nothing of Syncline. DATABASE_URL chooses the database.
 
 `manage.py work NAME` serves customers until SIGTERM, and prints each change after its commit.
+With APP=fields, the project has every field type instead, and the commands `fill` and `use`.
 """
 
 import os
@@ -15,17 +16,19 @@ from django.core.management import execute_from_command_line
 pymysql.install_as_MySQLdb()
 url = urlsplit(os.environ["DATABASE_URL"])
 database = {
-    "ENGINE": "django.db.backends." + {"mysql": "mysql", "postgres": "postgresql"}[url.scheme],
+    "ENGINE": "django.db.backends." + {"mysql": "mysql", "postgres": "postgresql", "sqlite": "sqlite3"}[url.scheme],
     "HOST": url.hostname,
     "PORT": url.port,
     "USER": url.username,
-    "NAME": url.path[1:],
+    "NAME": url.path if url.scheme == "sqlite" else url.path[1:],
 }
+app = os.environ.get("APP", "shop")
 settings.configure(
     DATABASES={"default": database},
     DEFAULT_AUTO_FIELD="django.db.models.BigAutoField",
-    INSTALLED_APPS=["django.contrib.contenttypes", "django.contrib.auth", "django.contrib.sessions", "shop"],
+    INSTALLED_APPS=["django.contrib.contenttypes", "django.contrib.auth", "django.contrib.sessions", app],
     SECRET_KEY="only for tests",
+    SILENCED_SYSTEM_CHECKS=["fields.E210"],  # An ImageField needs Pillow only to open images.
     TIME_ZONE="UTC",
 )
 django.setup()
@@ -34,5 +37,9 @@ if sys.argv[1] == "work":
     from shop.worker import work
 
     work(sys.argv[2])
+elif sys.argv[1] in ("fill", "use"):
+    from fields import usage
+
+    getattr(usage, sys.argv[1])()
 else:
     execute_from_command_line()

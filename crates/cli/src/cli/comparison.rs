@@ -72,6 +72,14 @@ impl SelectionArgs {
     }
 }
 
+/// The end of a verdict, if the times of some columns were not compared in full.
+pub(crate) fn truncated_times(columns: &[String]) -> String {
+    if columns.is_empty() {
+        return String::new();
+    }
+    format!("; times to the microsecond only in {}", printable(&columns.join(", ")))
+}
+
 /// What was not compared, a line for each kind of thing. `columns` has each table's computed and central columns.
 pub(crate) fn not_compared(
     skipped: &[NotCompared],

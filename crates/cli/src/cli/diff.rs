@@ -8,7 +8,9 @@ use syncline_sync::endpoint::chunk::Difference;
 use syncline_sync::repeat::open::OpenSides;
 use syncline_sync::{DiffOptions, DiffReport, NotCompared, RowDifference, TableDiff, diff};
 
-use super::comparison::{Progress, SelectionArgs, cost, counted, not_compared, number, refused};
+use super::comparison::{
+    Progress, SelectionArgs, cost, counted, not_compared, number, refused, truncated_times,
+};
 use super::exit::{Exit, Outcome};
 use super::output::{json_value, print, print_line, shown};
 use super::proxy::ProxyArgs;
@@ -110,6 +112,7 @@ fn lines(report: &DiffReport, began: std::time::Instant, traffic: Traffic) -> St
         "type": "summary", "equal": report.equal(), "tables": report.tables.len(),
         "differing_rows": differing, "tables_only_in_a": report.only_a, "tables_only_in_b": report.only_b,
         "not_compared": not_compared, "missing_constraints": report.missing_constraints,
+        "truncated_times": report.truncated_times,
         "seconds": began.elapsed().as_secs_f64(), "bytes": traffic.bytes, "round_trips": traffic.round_trips,
     }));
     lines.iter().map(|line| format!("{line}\n")).collect()
@@ -169,7 +172,10 @@ fn text(report: &DiffReport, arguments: &DiffArgs) -> String {
         .iter()
         .map(|diff| (&*diff.table, &*diff.columns_computed, &*diff.columns_central))
         .collect();
-    out + &not_compared(&report.not_compared, &columns) + &verdict(report, arguments)
+    out + &not_compared(&report.not_compared, &columns)
+        + verdict(report, arguments).trim_end()
+        + &truncated_times(&report.truncated_times)
+        + "\n"
 }
 
 fn verdict(report: &DiffReport, arguments: &DiffArgs) -> String {

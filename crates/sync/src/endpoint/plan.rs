@@ -6,7 +6,7 @@ use syncline_base::error::Result;
 
 use super::canon;
 use super::site::SiteScope;
-use super::table::Type;
+use super::table::{Column, Type};
 
 /// A column of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +52,13 @@ impl Plan {
             filter: None,
             site: None,
         }
+    }
+
+    /// A plan for the values of one column, in the rows that match a condition.
+    pub(crate) fn of_column(table: &str, column: &Column, agreed: Type, filter: String) -> Plan {
+        let (name, declared) = (column.name.clone(), column.declared.clone());
+        let columns = vec![PlannedColumn { name, declared, agreed, is_printed: false }];
+        Plan { table: table.to_owned(), columns, filter: Some(filter), ..Plan::without_table() }
     }
 
     pub fn has_table(&self) -> bool {

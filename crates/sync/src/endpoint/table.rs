@@ -75,10 +75,27 @@ pub enum Type {
     Document {
         /// All zeros at the end of a fraction count, because B can keep them.
         keeps_scale: bool,
+        /// B stores it as Python spells it. That does not change how it is compared.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_python: bool,
     },
 }
 
 impl Type {
+    /// The `digits` of a time that one side stores as text. It may have any number of them, or Go's name of a zone, and
+    /// those beyond the sixth are dropped. Columns are only compared so; none is described so.
+    pub(crate) const ANY_DIGITS: u8 = 9;
+
+    /// The fractional-second digits of a timestamp or a time.
+    pub(crate) fn digits(self) -> Option<u8> {
+        match self {
+            Type::Timestamp { digits } | Type::Timestamptz { digits } | Type::Time { digits } => {
+                Some(digits)
+            }
+            _ => None,
+        }
+    }
+
     /// What a type means where any word may be declared: SQLite itself looks at parts of the word, and so does this.
     pub(crate) fn meant_by(declared: &str) -> Type {
         let word = declared.to_ascii_uppercase();
@@ -132,12 +149,12 @@ impl fmt::Display for Type {
             Type::Text { padded: true } => f.write_str("text (blanks at the end ignored)"),
             Type::Bytes => f.write_str("bytes"),
             Type::Boolean => f.write_str("boolean"),
-            Type::Timestamp { digits: 6 } => f.write_str("timestamp"),
+            Type::Timestamp { digits: 6.. } => f.write_str("timestamp"),
             Type::Timestamp { digits } => write!(f, "timestamp ({digits} digits)"),
-            Type::Timestamptz { digits: 6 } => f.write_str("timestamptz"),
+            Type::Timestamptz { digits: 6.. } => f.write_str("timestamptz"),
             Type::Timestamptz { digits } => write!(f, "timestamptz ({digits} digits)"),
             Type::Date => f.write_str("date"),
-            Type::Time { digits: 6 } => f.write_str("time"),
+            Type::Time { digits: 6.. } => f.write_str("time"),
             Type::Time { digits } => write!(f, "time ({digits} digits)"),
             Type::Uuid => f.write_str("uuid"),
             Type::Json | Type::Document { .. } => f.write_str("json"),

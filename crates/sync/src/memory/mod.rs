@@ -28,6 +28,8 @@ pub(crate) struct SyncMemory {
     pub(crate) counters: Vec<Counter>,
     /// The central columns that this site has stopped filling, as `TABLE.COLUMN`.
     pub(crate) unfilled: Vec<String>,
+    /// The columns whose times lose digits, once the process has looked for them.
+    pub(crate) truncated_times: Option<Vec<String>>,
     /// The large rows that wait for their turn.
     pub(crate) rows_in_transit: usize,
     /// How long a round sends large rows before the next round has its turn. `None` if no round follows.

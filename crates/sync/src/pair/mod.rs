@@ -5,6 +5,7 @@ pub(crate) mod estimate;
 pub(crate) mod loops;
 mod search_path;
 pub(crate) mod shadows;
+pub(crate) mod times;
 
 use std::fmt;
 
@@ -13,6 +14,8 @@ use syncline_base::{codes, quoting};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::endpoint::agree::{Agreement, Wishes, agree};
+use crate::endpoint::ddl::django;
+use crate::endpoint::exact::Conventions;
 use crate::endpoint::table::{is_meant, paired_names};
 use crate::endpoint::{Endpoint, Engine, Plan, Skipped, SkippedKind, Table, exact};
 use crate::sides::Side;
@@ -112,6 +115,7 @@ pub(crate) struct Pairs {
 /// What A and B contain, before anything is selected.
 pub(super) struct Catalogues {
     pub engines: (Engine, Engine),
+    conventions: Conventions,
     pub tables: [Vec<Table>; 2],
     pub not_compared: Vec<NotCompared>,
 }
@@ -124,14 +128,17 @@ impl Catalogues {
     ) -> Result<Catalogues> {
         let mut tables = [a.tables()?, b.tables()?];
         search_path::check(a, b, &tables, selection)?;
-        if a.needs_old_forms() || b.needs_old_forms() {
+        let has_old_forms = a.needs_old_forms() || b.needs_old_forms();
+        if has_old_forms {
             // A column that offers no choice is read in its old form.
             for column in tables.iter_mut().flatten().flat_map(|table| &mut table.columns) {
                 column.old_form = None;
             }
         }
+        let is_django = tables.iter().flatten().any(|table| table.name == django::MIGRATIONS);
         Ok(Catalogues {
             engines: (a.engine(), b.engine()),
+            conventions: Conventions { has_old_forms, is_django },
             tables,
             not_compared: not_compared(a.skipped()?, b.skipped()?),
         })
@@ -324,19 +331,21 @@ impl Selection {
 
     fn pair_catalogues(&self, catalogues: Catalogues) -> Result<(Pairs, Vec<Mismatch>)> {
         self.refuse_ambiguous(&catalogues.tables)?;
-        let Catalogues { engines, tables: [of_a, of_b], mut not_compared } = catalogues;
+        let Catalogues { engines, conventions, tables: [of_a, of_b], mut not_compared } =
+            catalogues;
         let known: Vec<&Table> = of_a.iter().chain(&of_b).collect();
         self.refuse_unknown(&known, &not_compared)?;
         let unknown_excludes = self.unknown_excludes(&known, &not_compared);
         let excludes_not_in_a = self.unknown_excludes(&known[..of_a.len()], &not_compared);
         not_compared.retain(|skipped| self.asks_for(skipped));
-        let (pairs, mismatches) = self.pair_tables(engines, &of_a, &of_b)?;
+        let (pairs, mismatches) = self.pair_tables(engines, conventions, &of_a, &of_b)?;
         Ok((Pairs { not_compared, unknown_excludes, excludes_not_in_a, ..pairs }, mismatches))
     }
 
     fn pair_tables(
         &self,
         engines: (Engine, Engine),
+        conventions: Conventions,
         a: &[Table],
         b: &[Table],
     ) -> Result<(Pairs, Vec<Mismatch>)> {
@@ -365,6 +374,12 @@ impl Selection {
             }
             exact::refine(&mut agreement, (engines.0, table), (engines.1, other));
             let slot = slot(&table.name, &agreement);
+            exact::add_spellings(
+                &mut agreement,
+                (engines.0, table),
+                (engines.1, other),
+                conventions,
+            );
             pairs.pairs.push(Pair { a: table.clone(), b: other.clone(), agreement, slot });
         }
         let only_b = (0..of_b.len()).filter(|place| !places.contains(&Some(*place)));

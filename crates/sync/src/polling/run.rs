@@ -42,7 +42,7 @@ use crate::job::{Outcome, Saving, Scan, TableJob, Trust};
 use crate::memory::SyncMemory;
 use crate::memory::retries::Due;
 use crate::options::SyncOptions;
-use crate::pair::{Pair, Pairs};
+use crate::pair::{Pair, Pairs, times};
 use crate::record::held::Held;
 use crate::record::keep::StateStore;
 use crate::schema::counters;
@@ -129,6 +129,7 @@ fn rounds(
         report.rounds += 1;
     }
     pauses.finish()?;
+    report.truncated_times = run.memory.truncated_times.clone().unwrap_or_default();
     Ok(report)
 }
 
@@ -195,6 +196,9 @@ impl Run<'_> {
         if !options.dry_run {
             keep.ensure_loaded_unfinished(sides.b)?;
         }
+        if self.memory.truncated_times.is_none() {
+            self.memory.truncated_times = Some(times::check(sides, &pairs.pairs, events)?);
+        }
         let mut writing = WriteContext::new(options, stop, events, keep);
         writing.rate = rate;
         writing.on_wait = on_wait;
@@ -254,7 +258,8 @@ impl Run<'_> {
         let tables = jobs.into_iter().map(|job| job.report(sides.b)).collect();
         let only_b = pairs.only_b.iter().map(|table| table.name.clone()).collect();
         let paused = pauses.report(source_check::vanished(&writing.sources, &pairs.only_b));
-        Ok(SyncReport { tables, rounds: 0, only_b, paused, not_synced: pairs.not_compared.clone() })
+        let not_synced = pairs.not_compared.clone();
+        Ok(SyncReport { tables, only_b, paused, not_synced, ..SyncReport::default() })
     }
 
     fn in_snapshot(

@@ -26,6 +26,7 @@ pub(crate) fn tables(
     let engine = sides.b.engine();
     let is_site = sides.b.site().is_some();
     let mut tables = detailed(sides, missing.to_vec())?;
+    let advice = super::types::adapt(sides, &mut tables)?;
     let existing = sides.b.tables()?;
     ddl::set_fidelity(&mut tables, &existing, engine, fidelity(sides.b));
     let mut notes = match is_site && !options.constraints {
@@ -35,6 +36,7 @@ pub(crate) fn tables(
     if !options.create {
         return Err(missing_tables(sides.b, &tables)?);
     }
+    notes.extend(advice);
     let mut pending = Vec::new();
     if !is_site {
         pending.extend(tables.iter_mut().flat_map(PendingIndex::take_all));
@@ -177,6 +179,7 @@ pub(crate) fn columns(
     let mut additions = a.clone();
     additions.columns.retain(|column| names.contains(&column.name));
     let mut additions = detailed(sides, vec![additions.clone()])?.pop().unwrap_or(additions);
+    let advice = super::types::adapt(sides, std::slice::from_mut(&mut additions))?;
     additions.name.clone_from(&b.name);
     ddl::set_fidelity(
         std::slice::from_mut(&mut additions),
@@ -188,6 +191,7 @@ pub(crate) fn columns(
     let verb = if options.dry_run { "would add" } else { "added" };
     let mut notes: Vec<String> =
         names.iter().map(|name| format!("{verb} the column {}.{name}", b.name)).collect();
+    notes.extend(advice);
     notes.extend(ddl::left_out_of_added_columns(&additions, sides.b.engine(), is_site));
     if !is_site {
         let mut pending = PendingIndex::take_all(&mut additions);

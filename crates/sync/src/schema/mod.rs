@@ -8,3 +8,4 @@ pub(crate) mod counters;
 pub(crate) mod create;
 pub(crate) mod indexes;
 pub(crate) mod prepare;
+mod types;

@@ -34,7 +34,7 @@ pub(crate) fn prepare(
     mut before_create: impl FnMut(&mut dyn Endpoint, &Pairs) -> Result<()>,
 ) -> Result<Pairs> {
     let (mut pairs, mut mismatched) = pair_tables(sides, options, pauses)?;
-    let warnings =
+    let mut warnings =
         central::check(sides.b, &pairs, &mut |table, error| pauses.refuse(table, error))?;
     let is_writing = options.create && !options.dry_run;
     let lacks_columns = pairs.pairs.iter().any(|pair| !pair.agreement.only_a.is_empty());
@@ -70,6 +70,7 @@ pub(crate) fn prepare(
     }
     pauses.leave_out(&mut pairs, mismatched)?;
     central::ignore_central_schema(sides.b, &options.selection, &mut pairs)?;
+    warnings.extend(pairs.pairs.iter().filter_map(|it| super::types::text_warning(it, sides)));
     warn(warnings, &pairs, pauses, options, events);
     estimate(sides, &pairs, events);
     Ok(pairs)

@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 use syncline_sync::endpoint::Traffic;
 use syncline_sync::{DRY_RUN_ROWS, SyncOptions, SyncReport, TableReport};
 
-use crate::cli::comparison::{counted, not_compared, number};
+use crate::cli::comparison::{counted, not_compared, number, truncated_times};
 use crate::cli::diff::not_compared_line;
 use crate::cli::output::printable;
 use crate::cli::shell::table;
@@ -83,7 +83,7 @@ pub(super) fn lines(
     let sum = |of: fn(&TableReport) -> u64| report.tables.iter().map(of).sum::<u64>();
     lines.push(json!({
         "type": "summary", "done": report.done(), "dry_run": options.dry_run,
-        "equal": report.equal(),
+        "equal": report.equal(), "truncated_times": report.truncated_times,
         "tables_only_in_b": report.only_b, "not_compared": not_compared,
         "inserted": sum(|t| t.applied.inserted), "updated": sum(|t| t.applied.updated),
         "deleted": sum(|t| t.applied.deleted), "held": sum(|t| t.held.len() as u64),
@@ -128,7 +128,10 @@ pub(super) fn text(report: &SyncReport, options: &SyncOptions) -> String {
             (counted(table.put_aside as usize, "more row"), printable(&table.why_put_aside));
         out += &format!("{}: {rows} refused together: {why}\n", table.table);
     }
-    out + &leftovers(report) + &verdict(report, options)
+    out + &leftovers(report)
+        + verdict(report, options).trim_end()
+        + &truncated_times(&report.truncated_times)
+        + "\n"
 }
 
 pub(super) fn more_held(table: &str, held: usize) -> Option<String> {

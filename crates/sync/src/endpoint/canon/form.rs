@@ -1,7 +1,7 @@
 //! Values under an agreed type: what an engine holds, in the one form that equal values share.
 //!
 //! An engine gives what it has, as a number, as text in the engine's ordinary form, or as bytes. Nothing is cut or
-//! rounded to make it fit. What the type cannot hold whole stays as it is: it differs from every value that conforms,
+//! rounded to make it fit, except under [`Type::ANY_DIGITS`]. What the type cannot hold whole stays as it is: it differs from every value that conforms,
 //! and the endpoint that is asked to store it refuses the row.
 
 use std::borrow::Cow;
@@ -58,11 +58,13 @@ fn conformed(value: ValueRef<'_>, agreed: Type) -> Option<Value> {
         Type::Uuid => uuid(value).map(Value::Text),
         Type::Json => document(value, normal_decimal).map(Value::Text),
         // B may be SQLite, which stores a document that is only a number as that number.
-        Type::Document { keeps_scale: true } if text_in(value).is_some_and(json::is_number) => {
+        Type::Document { keeps_scale: true, .. } if text_in(value).is_some_and(json::is_number) => {
             document(value, normal_decimal).map(Value::Text)
         }
-        Type::Document { keeps_scale: true } => document(value, scaled_decimal).map(Value::Text),
-        Type::Document { keeps_scale: false } => {
+        Type::Document { keeps_scale: true, .. } => {
+            document(value, scaled_decimal).map(Value::Text)
+        }
+        Type::Document { keeps_scale: false, .. } => {
             document(value, integer_or_double).map(Value::Text)
         }
         Type::Number { keeps_scale } => number(value, keeps_scale),
@@ -152,6 +154,11 @@ fn real(value: ValueRef<'_>) -> Option<f64> {
             gives_back(&real, text).then_some(real)
         }
     }
+}
+
+/// Whether a double has all digits of this decimal.
+pub(crate) fn is_double(text: &str) -> bool {
+    real(ValueRef::Text(text)).is_some()
 }
 
 /// Every integer up to here is a float of 32 bits.
@@ -308,6 +315,11 @@ fn uuid(value: ValueRef<'_>) -> Option<String> {
     Some(parts.join("-"))
 }
 
+/// Whether a column of this many characters is meant for a UUID's 32 digits, without the hyphens.
+pub(crate) fn takes_bare_uuid(size: Option<u32>) -> bool {
+    matches!(size, Some(32..36))
+}
+
 /// The 16 bytes of a UUID's text; none if it is not one.
 pub(crate) fn uuid_bytes(text: &str) -> Option<Vec<u8>> {
     hex::bytes(&text.replace('-', "")).filter(|bytes| bytes.len() == 16)
@@ -366,19 +378,17 @@ mod tests {
         ] {
             assert_eq!(under(scaled, written), text(kept));
         }
+        let as_document = |keeps_scale| Type::Document { keeps_scale, is_python: false };
         let document = r#"{"b": [10.0, 1e2], "a": 1.50, "c": 7}"#;
+        assert_eq!(under(as_document(true), document), text(r#"{"a":1.50,"b":[10.0,100],"c":7}"#));
         assert_eq!(
-            under(Type::Document { keeps_scale: true }, document),
-            text(r#"{"a":1.50,"b":[10.0,100],"c":7}"#)
-        );
-        assert_eq!(
-            under(Type::Document { keeps_scale: false }, document),
+            under(as_document(false), document),
             text(r#"{"a":1.5,"b":[10.0,100.0],"c":7}"#)
         );
         for (written, in_mysql) in [("10.00", "10.0"), ("10", "10"), ("[-0.00, -0]", "[-0.0,0]")] {
-            assert_eq!(under(Type::Document { keeps_scale: false }, written), text(in_mysql));
+            assert_eq!(under(as_document(false), written), text(in_mysql));
         }
-        assert_eq!(under(Type::Document { keeps_scale: true }, " 10.00"), text("10"));
+        assert_eq!(under(as_document(true), " 10.00"), text("10"));
     }
 
     #[test]

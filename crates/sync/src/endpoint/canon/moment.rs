@@ -7,15 +7,18 @@
 //! 07:08                          2000-01-01 07:08:00           ─▶  07:08:00                 (as a time)
 //! ```
 //!
-//! Nothing is cut: a timestamp with more digits of a second than the agreed type has, and one of noon as a date, have
-//! no form. A timestamp without a zone is one in UTC, as SQLite's own functions take it. Left out: years before 1 and
+//! Only [`Type::ANY_DIGITS`] cuts: otherwise a timestamp with more digits of a second than the agreed type has, and
+//! one of noon as a date, have no form. A timestamp without a zone is one in UTC, as SQLite's own functions take it. Left out: years before 1 and
 //! after 9999, and `infinity`: they stay as they were written.
 
 use syncline_base::change::calendar::{add_days, parse_date, unix_seconds};
 
+use crate::endpoint::Type;
+
 /// A timestamp, in UTC.
 pub(super) fn moment(text: &str, digits: u8) -> Option<String> {
     let (date, rest) = split_date(text)?;
+    let rest = if digits == Type::ANY_DIGITS { without_zone_name(rest) } else { rest };
     let (clock, zone) = split_zone(rest);
     let clock = clock_time(clock, digits).filter(|clock| clock.find(':') == Some(2))?;
     let offset = zone.unwrap_or(0);
@@ -30,7 +33,7 @@ pub(super) fn moment(text: &str, digits: u8) -> Option<String> {
 
 /// The whole seconds from 1970 to a date or a timestamp.
 pub(crate) fn unix_time(text: &str) -> Option<i64> {
-    let moment = moment(text, 9)?;
+    let moment = moment(text, Type::ANY_DIGITS)?;
     let (date, clock) = moment.split_once(' ')?;
     let seconds: i64 = clock.get(6..8)?.parse().ok()?;
     Some(unix_seconds(parse_date(date)?) + i64::from(minutes_of(clock)?) * 60 + seconds)
@@ -39,7 +42,7 @@ pub(crate) fn unix_time(text: &str) -> Option<i64> {
 /// A date. Behind it may stand its first moment, as some drivers write dates, and nothing else.
 pub(super) fn date(text: &str) -> Option<String> {
     let (date, rest) = split_date(text)?;
-    let (clock, zone) = split_zone(rest);
+    let (clock, zone) = split_zone(without_zone_name(rest));
     (zone.unwrap_or(0) == 0 && clock_time(clock, 0)? == "00:00:00").then_some(date)
 }
 
@@ -81,6 +84,23 @@ fn split_date(text: &str) -> Option<(String, &str)> {
     Some((date.to_owned(), rest))
 }
 
+/// Go follows the offset with the zone's name and a monotonic clock: `07:08:09 +0200 CEST m=+0.001`.
+fn without_zone_name(text: &str) -> &str {
+    let text = text.split_once(" m=").map_or(text, |(time, _)| time);
+    let is_name = |name: &str| {
+        name.bytes().all(|it| it.is_ascii_alphabetic()) || name.starts_with(['+', '-'])
+    };
+    match text.rsplit_once(' ') {
+        Some((time, "UTC")) => time,
+        Some((time, name))
+            if time.contains(' ') && split_zone(time).1.is_some() && is_name(name) =>
+        {
+            time
+        }
+        _ => text,
+    }
+}
+
 /// What stands before the zone, and the zone's minutes east of Greenwich, if it is there.
 fn split_zone(text: &str) -> (&str, Option<i32>) {
     let text = text.trim();
@@ -116,7 +136,8 @@ fn clock_time(text: &str, digits: u8) -> Option<String> {
     if parts.next().is_some() || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let fraction = fraction.trim_end_matches('0');
+    let kept = fraction.get(..6).filter(|_| digits == Type::ANY_DIGITS);
+    let fraction = kept.unwrap_or(fraction).trim_end_matches('0');
     if fraction.len() > usize::from(digits) {
         return None;
     }
@@ -173,6 +194,22 @@ mod tests {
         assert_eq!(time("2024-05-06 07:08:09", 6), None);
         assert_eq!(time("2000-01-01", 6), None);
         assert_eq!(time("07:08:09.5", 0), None);
+    }
+
+    #[test]
+    fn times_of_go_and_dotnet_keep_six_digits() {
+        for written in [
+            "2024-05-06 09:08:09.1200009+02:00",
+            "2024-05-06T07:08:09.120000999Z",
+            "2024-05-06 07:08:09.12 +0000 UTC",
+            "2024-05-06 09:08:09.120000001 +0200 CEST m=+0.001",
+            "2024-05-06 04:08:09.12 -0300 -03",
+        ] {
+            let form = moment(written, Type::ANY_DIGITS);
+            assert_eq!(form.as_deref(), Some("2024-05-06 07:08:09.12"), "{written}");
+            assert_eq!(moment(written, 6), None, "{written}");
+        }
+        assert_eq!(moment("2024-05-06 09:08:09 CEST", Type::ANY_DIGITS), None);
     }
 
     #[test]

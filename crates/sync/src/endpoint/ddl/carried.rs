@@ -3,7 +3,7 @@
 use super::super::table::Fidelity;
 use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::allowlist::{has_lost_its_type, is_harmless};
-use super::condition::translated;
+use super::condition::{translated, translated_number};
 use super::defaults::{DefaultOutcome, DefaultValue, default_for};
 use super::definition::is_plain_index;
 use super::tokens::{DdlToken, closing, listed, name, table_name, tokenize, written};
@@ -224,7 +224,10 @@ impl<'t> Carried<'t> {
             let sql = written(expression, self.to);
             match self.is_same_engine && is_harmless_in(self.table, expression) {
                 true => carried.generated = Some(sql),
-                false => self.lose_column(column, &sql),
+                false => carried.generated = self.generated_number(column, expression, definition),
+            }
+            if carried.generated.is_none() {
+                self.lose_column(column, &written(expression, self.to));
             }
             return carried;
         }
@@ -296,6 +299,21 @@ impl<'t> Carried<'t> {
             }
         }
         carried
+    }
+
+    /// Sums and products of stored integers mean the same in every engine.
+    fn generated_number(
+        &self,
+        column: &Column,
+        expression: &[DdlToken],
+        definition: &TableDefinition,
+    ) -> Option<String> {
+        let mut operands = expression.iter().filter_map(|it| self.table.column(it.name()?));
+        let is_plain = column.kind == Type::Integer
+            && operands.all(|it| {
+                it.kind == Type::Integer && !it.generated && !self.table.key.contains(&it.name)
+            });
+        translated_number(expression, self.table, definition, self.to).filter(|_| is_plain)
     }
 
     /// Takes or lists the partial and expression unique indexes: without them B accepts rows that A would refuse.
@@ -432,7 +450,14 @@ impl<'t> Carried<'t> {
 
 /// Whether this is the condition that comes with the type JSON.
 pub(super) fn is_json_check(check: &[DdlToken]) -> bool {
-    matches!(check, [word, _, _, _] if word.is("json_valid"))
+    match check {
+        [word, _, _, _] => word.is("json_valid"),
+        // Django's: (JSON_VALID(x) OR x IS NULL)
+        [_, word, _, own, _, or, other, _, null, _] => {
+            word.is("json_valid") && or.is("OR") && own == other && null.is("NULL")
+        }
+        _ => false,
+    }
 }
 
 /// Whether a sequence of PostgreSQL's gives the value, as in a `serial` column.

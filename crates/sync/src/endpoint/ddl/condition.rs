@@ -12,13 +12,15 @@
 //! Left out: everything else. Texts that are equal though they differ have no counterpart elsewhere; LIKE, division, the
 //! order of texts and most functions mean something else in each engine.
 
+use super::super::exact::is_whole;
 use super::super::{Engine, Table, Type};
 use super::TableDefinition;
 use super::tokens::{DdlToken, closing, depth, listed, name, text};
+use super::types::is_text_in_sqlite;
 
 #[derive(Debug, Clone)]
 enum Expression {
-    Column(String),
+    Column(String, Precision),
     Number(String),
     Text(String),
     Truth(bool),
@@ -27,6 +29,17 @@ enum Expression {
     Pair(Box<Expression>, &'static str, Box<Expression>),
     In(Box<Expression>, Vec<Expression>),
     IsNull(Box<Expression>),
+}
+
+/// How SQLite computes with a column's numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Precision {
+    /// As any engine does.
+    Same,
+    /// In doubles, where 0.1 + 0.2 is not 0.3.
+    Decimal,
+    /// The column has text, and a cast rounds it to a double.
+    Text,
 }
 
 /// What may be compared with each other.
@@ -55,10 +68,32 @@ pub(crate) fn translated(
     definition: &TableDefinition,
     to: Engine,
 ) -> Option<String> {
-    (depth(condition) <= DEEPEST).then_some(())?;
-    let mut reader = ConditionParser { tokens: condition, at: 0, table, definition };
+    translated_as(Class::Truth, condition, table, definition, to)
+}
+
+/// The same for the expression of a generated number.
+pub(super) fn translated_number(
+    expression: &[DdlToken],
+    table: &Table,
+    definition: &TableDefinition,
+    to: Engine,
+) -> Option<String> {
+    translated_as(Class::Number, expression, table, definition, to)
+}
+
+fn translated_as(
+    wanted: Class,
+    tokens: &[DdlToken],
+    table: &Table,
+    definition: &TableDefinition,
+    to: Engine,
+) -> Option<String> {
+    (depth(tokens) <= DEEPEST).then_some(())?;
+    let mut reader = ConditionParser { tokens, at: 0, table, definition };
     let (node, class) = reader.either()?;
-    (class == Class::Truth && reader.at == condition.len()).then(|| node.written(to))
+    let is_rounded = to == Engine::Sqlite && definition.engine != to;
+    (class == wanted && reader.at == tokens.len() && (!is_rounded || node.survives_rounding()))
+        .then(|| node.written(to))
 }
 
 struct ConditionParser<'t> {
@@ -278,7 +313,12 @@ impl ConditionParser<'_> {
             }
             _ => Class::Other,
         };
-        Some((Expression::Column(column.name.clone()), class))
+        let precision = match column.kind {
+            _ if is_text_in_sqlite(column) => Precision::Text,
+            Type::Decimal { .. } if !is_whole(column) => Precision::Decimal,
+            _ => Precision::Same,
+        };
+        Some((Expression::Column(column.name.clone(), precision), class))
     }
 
     /// Passes over the type that PostgreSQL writes behind a value, if that makes no other value of it.
@@ -304,7 +344,7 @@ impl ConditionParser<'_> {
                     Expression::Text(text) if text.parse::<f64>().is_ok() => {
                         (Expression::Number(text), Class::Number)
                     }
-                    Expression::Number(_) | Expression::Column(_) if class == Class::Number => {
+                    Expression::Number(_) | Expression::Column(..) if class == Class::Number => {
                         (node, class)
                     }
                     _ => return None,
@@ -352,12 +392,49 @@ pub(crate) fn is_date(text: &str) -> bool {
 }
 
 impl Expression {
+    /// Whether it still holds when SQLite rounds to doubles. Rounding keeps the order of numbers and their signs, but it
+    /// can make two of them equal, and it changes the results of arithmetic.
+    fn survives_rounding(&self) -> bool {
+        let is_text = |it: &Expression| matches!(it, Expression::Column(_, Precision::Text));
+        let is_fraction = |it: &Expression| match it {
+            Expression::Column(_, precision) => *precision != Precision::Same,
+            Expression::Number(number) => number.parse::<i64>().is_err(),
+            _ => false,
+        };
+        match self {
+            Expression::Pair(_, "+" | "-" | "*", _) => !self.computes_with(&is_fraction),
+            Expression::Pair(_, "<" | ">" | "<>", right) if self.computes_with(&is_text) => {
+                let is_zero = matches!(&**right, Expression::Number(it) if it.parse() == Ok(0.0));
+                is_zero && self.operands().all(Expression::survives_rounding)
+            }
+            Expression::Not(of) if of.computes_with(&is_text) => false,
+            _ => self.operands().all(Expression::survives_rounding),
+        }
+    }
+
+    fn computes_with(&self, is_it: &dyn Fn(&Expression) -> bool) -> bool {
+        is_it(self) || self.operands().any(|it| it.computes_with(is_it))
+    }
+
+    /// The parts whose numeric value matters.
+    fn operands(&self) -> impl Iterator<Item = &Expression> {
+        let operands = match self {
+            Expression::Pair(left, _, right) => [Some(&**left), Some(&**right)],
+            Expression::Not(of) | Expression::In(of, _) => [Some(&**of), None],
+            _ => [None, None],
+        };
+        operands.into_iter().flatten()
+    }
+
     fn written(&self, to: Engine) -> String {
         let list = |values: &[Expression]| {
             values.iter().map(|v| v.written(to)).collect::<Vec<_>>().join(", ")
         };
         match self {
-            Expression::Column(column) => name(column, to),
+            Expression::Column(column, Precision::Text) if to == Engine::Sqlite => {
+                format!("CAST({} AS NUMERIC)", name(column, to))
+            }
+            Expression::Column(column, _) => name(column, to),
             Expression::Number(number) => number.clone(),
             Expression::Text(inside) => text(inside, to),
             Expression::Truth(is) => truth(*is, to).into(),

@@ -36,7 +36,7 @@ pub(crate) fn default_for(
         true if default.is_empty() => DefaultOutcome::Nothing,
         true => DefaultOutcome::Value(as_it_is(default, to)),
         false if default.len() > LONGEST => DefaultOutcome::Lost,
-        false => value(default, column, to),
+        false => value(default, column, from, to),
     }
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn constant(default: &[DdlToken], column: &Column, to: Engine) -> Opt
     if default.len() > LONGEST {
         return None;
     }
-    match value(default, column, to) {
+    match value(default, column, to, to) {
         DefaultOutcome::Value(literal @ DefaultValue::Literal(_)) => Some(literal),
         _ => None,
     }
@@ -54,7 +54,7 @@ pub(crate) fn constant(default: &[DdlToken], column: &Column, to: Engine) -> Opt
 /// Whether the default is NULL, with or without brackets and a type.
 pub(crate) fn is_null(default: &[DdlToken], column: &Column) -> bool {
     default.len() <= LONGEST
-        && matches!(value(default, column, Engine::Sqlite), DefaultOutcome::Nothing)
+        && matches!(value(default, column, Engine::Sqlite, Engine::Sqlite), DefaultOutcome::Nothing)
 }
 
 /// A default between two databases of one engine.
@@ -70,9 +70,9 @@ fn as_it_is(default: &[DdlToken], to: Engine) -> DefaultValue {
 }
 
 /// A default as another engine has it.
-fn value(default: &[DdlToken], column: &Column, to: Engine) -> DefaultOutcome {
+fn value(default: &[DdlToken], column: &Column, from: Engine, to: Engine) -> DefaultOutcome {
     if let Some(untyped) = without_type(default) {
-        return value(untyped, column, to);
+        return value(untyped, column, from, to);
     }
     let found = match default {
         [] => return DefaultOutcome::Nothing,
@@ -80,10 +80,10 @@ fn value(default: &[DdlToken], column: &Column, to: Engine) -> DefaultOutcome {
         [DdlToken::Sign("("), .., DdlToken::Sign(")")]
             if closing(default, 0) == Some(default.len() - 1) =>
         {
-            return value(&default[1..default.len() - 1], column, to);
+            return value(&default[1..default.len() - 1], column, from, to);
         }
         [DdlToken::Word(charset), text @ DdlToken::Text(_)] if charset.starts_with('_') => {
-            return value(std::slice::from_ref(text), column, to);
+            return value(std::slice::from_ref(text), column, from, to);
         }
         // In a column of text, the value of `0x61` is not its spelling.
         [.., DdlToken::Number(number)] if number.contains(['x', 'X']) => None,
@@ -97,7 +97,7 @@ fn value(default: &[DdlToken], column: &Column, to: Engine) -> DefaultOutcome {
         [word] if word.is("TRUE") => literal("1", column, to),
         [word] if word.is("FALSE") => literal("0", column, to),
         [DdlToken::Word(function), rest @ ..] => {
-            computed(&function.to_ascii_lowercase(), rest, column, to)
+            computed(&function.to_ascii_lowercase(), rest, column, from, to)
         }
         _ => None,
     };
@@ -159,19 +159,29 @@ fn is_time(text: &str) -> bool {
     text.len() == 9 && is_there && text.as_bytes()[3] == b':' && text.as_bytes()[6] == b':'
 }
 
-/// The moment in which a row is written, or a new UUID.
+/// The moment in which a row is written, or a new UUID. Local time stays local, and UTC stays UTC.
 fn computed(
     function: &str,
     rest: &[DdlToken],
     column: &Column,
+    from: Engine,
     to: Engine,
 ) -> Option<DefaultValue> {
-    let has_no_arguments = match rest {
-        [] | [DdlToken::Sign("("), DdlToken::Sign(")")] => true,
-        [DdlToken::Sign("("), DdlToken::Number(_), DdlToken::Sign(")")] => true,
-        [DdlToken::Sign("("), DdlToken::Text(now), DdlToken::Sign(")")] => now == "now",
-        _ => false,
+    use DdlToken::{Number, Sign, Text};
+    let is_local = match rest {
+        [] | [Sign("("), Sign(")")] | [Sign("("), Number(_), Sign(")")] => {
+            from != Engine::Sqlite && !function.starts_with("utc_")
+        }
+        [Sign("("), Text(now), Sign(")")] if now == "now" => false,
+        [Sign("("), Text(now), Sign(","), Text(zone), Sign(")")]
+            if now == "now" && zone == "localtime" =>
+        {
+            true
+        }
+        _ => return None,
     };
+    // A column with a zone has instants, whose copies are in UTC.
+    let is_local = is_local && !matches!(column.kind, Type::Timestamptz { .. });
     let is_now = matches!(
         function,
         "current_timestamp"
@@ -180,34 +190,35 @@ fn computed(
             | "datetime"
             | "utc_timestamp"
             | "transaction_timestamp"
+            | "statement_timestamp"
     );
     let is_today = matches!(function, "current_date" | "curdate" | "date" | "utc_date");
+    let (now, today) = match (to, is_local) {
+        (Engine::Sqlite, true) => ("datetime('now', 'localtime')", "date('now', 'localtime')"),
+        (Engine::Sqlite, false) => ("CURRENT_TIMESTAMP", "CURRENT_DATE"),
+        (Engine::Postgres, true) => ("LOCALTIMESTAMP", "CURRENT_DATE"),
+        (Engine::Postgres, false) => {
+            ("CURRENT_TIMESTAMP AT TIME ZONE 'UTC'", "(CURRENT_TIMESTAMP AT TIME ZONE 'UTC')::date")
+        }
+        (Engine::Mysql, true) => ("now", "curdate()"),
+        (Engine::Mysql, false) => ("utc_timestamp", "utc_date()"),
+    };
     let sql = match (column.kind, to) {
-        _ if !has_no_arguments => return None,
         (Type::Uuid, Engine::Postgres)
             if matches!(function, "uuid" | "gen_random_uuid" | "uuid_generate_v4") =>
         {
             "gen_random_uuid()".to_owned()
         }
-        (Type::Timestamp { .. } | Type::Timestamptz { .. }, Engine::Sqlite) if is_now => {
-            "CURRENT_TIMESTAMP".into()
+        (Type::Date, _) if is_today => today.into(),
+        _ if !is_now => return None,
+        (Type::Timestamptz { .. }, Engine::Postgres) => "CURRENT_TIMESTAMP".into(),
+        (Type::Timestamp { digits } | Type::Timestamptz { digits }, Engine::Mysql) => {
+            format!("{now}({digits})")
         }
-        (Type::Timestamptz { .. }, Engine::Postgres) if is_now => "CURRENT_TIMESTAMP".into(),
-        (Type::Timestamp { .. }, Engine::Postgres) if is_now => {
-            "CURRENT_TIMESTAMP AT TIME ZONE 'UTC'".into()
-        }
-        (Type::Timestamp { digits } | Type::Timestamptz { digits }, Engine::Mysql) if is_now => {
-            format!("utc_timestamp({digits})")
-        }
+        (Type::Timestamp { .. } | Type::Timestamptz { .. }, _) => now.into(),
         // SQLite's timestamps in a column of text.
-        (Type::Text { .. }, Engine::Postgres) if is_now => {
-            "to_char(CURRENT_TIMESTAMP AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS')".into()
-        }
-        (Type::Text { .. }, Engine::Mysql) if is_now => {
-            "date_format(utc_timestamp(), '%Y-%m-%d %H:%i:%s')".into()
-        }
-        (Type::Date, Engine::Mysql) if is_today => "utc_date()".into(),
-        (Type::Date, _) if is_today => "CURRENT_DATE".into(),
+        (Type::Text { .. }, Engine::Postgres) => format!("to_char({now}, 'YYYY-MM-DD HH24:MI:SS')"),
+        (Type::Text { .. }, Engine::Mysql) => format!("date_format({now}(), '%Y-%m-%d %H:%i:%s')"),
         _ => return None,
     };
     Some(DefaultValue::Expression(sql))

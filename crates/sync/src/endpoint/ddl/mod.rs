@@ -20,6 +20,7 @@ mod constraint;
 mod defaults;
 mod definition;
 mod differences;
+pub(crate) mod django;
 mod fidelity;
 mod index;
 mod names;
@@ -50,7 +51,7 @@ pub(crate) use references::{parent_of, refers_to_key, resolve_references};
 pub(crate) use special_index::SpecialIndex;
 pub(crate) use structure::{shared_column, structure_of, widen};
 pub(crate) use tokens::{name as quoted_name, table_name};
-pub(crate) use types::{label_statements, missing_labels, type_statements};
+pub(crate) use types::{is_text_in_sqlite, label_statements, missing_labels, type_statements};
 pub(crate) use unconstrained::replace_constraints;
 
 #[cfg(test)]

@@ -106,10 +106,10 @@ pub(crate) fn shared_column(column: &Column, from: Option<Engine>, to: Engine) -
         Type::Timestamp { digits } | Type::Timestamptz { digits } | Type::Time { digits } => {
             *digits = 6;
         }
-        Type::Decimal { exact } => *exact = true,
         _ => {}
     }
-    if from == Some(to) && to == Engine::Sqlite {
+    let is_double = column.kind == Type::Decimal { exact: false };
+    if to == Engine::Sqlite && (from == Some(to) || is_double) {
         // Values are copied as they are stored, so the affinity must stay the same.
         shared.kind = Type::Stored;
         shared.declared = standard_declaration(&column.declared);

@@ -20,6 +20,11 @@ pub(super) fn chosen(table: &Table, column: &Column, to: Engine) -> Option<Strin
         (Engine::Postgres, Engine::Postgres, _) => return user_type(table, column),
         // Its longest label is no limit for later ones.
         (Engine::Mysql, Engine::Postgres, "enum" | "set") => "text",
+        // PostgreSQL would return the padding that MySQL strips.
+        (Engine::Mysql, Engine::Postgres, "char") => {
+            return Some(format!("varchar({})", column.size?.max(1)));
+        }
+        (_, Engine::Postgres, "inet") => "inet",
         _ if column.kind != Type::Integer => return None,
         (Engine::Mysql, Engine::Postgres, word) => match (word, is_unsigned(column)) {
             ("tinyint" | "year", _) | ("smallint", false) => "smallint",
@@ -31,6 +36,11 @@ pub(super) fn chosen(table: &Table, column: &Column, to: Engine) -> Option<Strin
         _ => return None,
     };
     Some(chosen.to_owned())
+}
+
+/// Whether the column's decimals may have more digits than SQLite's numbers, so that they are text there.
+pub(crate) fn is_text_in_sqlite(column: &Column) -> bool {
+    column.kind == Type::Decimal { exact: true } && column.size.is_none_or(|size| size > 15)
 }
 
 /// The table's user-defined types that are created in another PostgreSQL.

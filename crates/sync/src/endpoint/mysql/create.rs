@@ -10,6 +10,7 @@ use syncline_base::error::Result;
 use super::declared::{Declared, Dialect, is_long, list, quoted};
 use super::indexes::{characters_per_column, index_clause};
 use super::session::MysqlSession;
+use crate::endpoint::canon::form::takes_bare_uuid;
 use crate::endpoint::ddl::{
     AddedColumn, Carried, CarriedColumn, DefaultValue, check_names, own_type,
 };
@@ -131,6 +132,7 @@ fn written(column: &Column, layout: &ColumnLayout, dialect: Dialect) -> String {
         Type::Date => "DATE".into(),
         Type::Time { digits } => format!("TIME({digits})"),
         Type::Uuid if dialect.has_uuid => "UUID".into(),
+        Type::Uuid if takes_bare_uuid(column.size) => "CHAR(32)".into(),
         Type::Uuid => "BINARY(16)".into(),
         Type::Json | Type::Document { .. } => "JSON".into(),
     }

@@ -10,6 +10,7 @@ use syncline_base::change::{Value, ValueRef};
 
 use super::declared::Declared;
 use crate::endpoint::canon::{self, form};
+use crate::endpoint::ddl::django;
 use crate::endpoint::{Key, Plan, PlannedColumn, Type};
 
 /// The character set number of binary data.
@@ -173,6 +174,19 @@ pub(super) fn to_store(value: Value, column: &PlannedColumn) -> Sql {
                 Some(bytes) => Sql::Bytes(bytes),
                 None => Sql::from(text),
             }
+        }
+        Value::Text(id)
+            if column.agreed == Type::Uuid
+                && form::takes_bare_uuid(declared().size)
+                && form::uuid_bytes(&id).is_some() =>
+        {
+            Sql::from(id.replace('-', ""))
+        }
+        Value::Text(text)
+            if matches!(column.agreed, Type::Document { is_python: true, .. })
+                && form::conforms(ValueRef::Text(&text), column.agreed) =>
+        {
+            Sql::from(django::json_text(&text))
         }
         Value::Text(text) => Sql::from(text),
         Value::Blob(blob) => Sql::Bytes(blob),

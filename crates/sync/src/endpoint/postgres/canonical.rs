@@ -12,6 +12,7 @@ use syncline_base::error::{Error, Result};
 
 use super::base::Base;
 use super::failure::lost;
+use super::interval;
 use super::relation::Planned;
 use super::tuples::TupleFields;
 use crate::endpoint::canon::{self, form};
@@ -86,6 +87,10 @@ fn decode<'a>(
         Base::Int8 => ValueRef::Integer(i64::from_be_bytes(array(bytes)?)),
         Base::Float4 => real(form::in_digits(f32::from_be_bytes(array(bytes)?)), agreed),
         Base::Float8 => real(f64::from_be_bytes(array(bytes)?), agreed),
+        Base::Other if agreed == Type::Integer => {
+            let micros = str::from_utf8(bytes).ok().and_then(interval::micros);
+            micros.map_or(text(bytes), ValueRef::Integer)
+        }
         Base::Text | Base::Json | Base::Other => text(bytes),
         Base::Char if agreed == Type::Stored => text(bytes),
         Base::Char => match text(bytes) {

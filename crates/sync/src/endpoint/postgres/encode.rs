@@ -10,6 +10,7 @@ use syncline_base::error::{Error, Result};
 use super::base::Base;
 use super::canonical::MINUS_ZERO;
 use super::failure::refused;
+use super::interval;
 use super::literal::value_text;
 use super::relation::{Planned, Relation};
 use crate::endpoint::canon::form::{self, uuid_bytes};
@@ -36,6 +37,16 @@ pub(super) fn written(
             Ok(text) if planned.agreed == Type::Bytes => Ok(Some(text.to_owned())),
             _ => cannot("holds text, and the value is bytes"),
         },
+        (Base::Other, Value::Integer(micros)) if storage.cast == "interval" => {
+            Ok(Some(interval::text(*micros)))
+        }
+        (Base::Text | Base::Char, Value::Text(id))
+            if planned.agreed == Type::Uuid
+                && form::takes_bare_uuid(storage.size)
+                && uuid_bytes(id).is_some() =>
+        {
+            Ok(Some(id.replace('-', "")))
+        }
         (Base::Text | Base::Char, Value::Text(text)) if too_long(text, storage.size) => {
             cannot("is too short for the value")
         }

@@ -35,6 +35,7 @@ mod droppable;
 mod encode;
 mod failure;
 mod guard;
+mod interval;
 mod literal;
 mod locks;
 mod order_index;

@@ -16,20 +16,25 @@ use syncline_base::error::{Error, Result};
 use super::describe::{rows, texts};
 use super::failure::{failed, is_taken};
 use super::index_triggers::IndexTriggers;
-use super::read::{self, KeyLookup, sql_value};
-use crate::endpoint::canon::form::uuid_bytes;
+use super::lookup::{KeyLookup, KeyScans, StoredRow};
+use super::read::{self, sql_value};
+use super::spelling::Spelling;
 use crate::endpoint::table::list;
-use crate::endpoint::{Applied, Batch, Key, Plan, PlannedColumn, Row, Type, canon};
+use crate::endpoint::{Applied, Batch, Key, Plan, canon};
 
 pub(super) const STATE: &str =
     "CREATE TABLE IF NOT EXISTS _syncline_sync (name TEXT PRIMARY KEY, value TEXT NOT NULL)";
 
 /// Applies batches in one transaction, and reinserts their rows after a unique conflict.
-pub(super) fn apply(connection: &mut Connection, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
+pub(super) fn apply(
+    connection: &mut Connection,
+    scans: &mut KeyScans,
+    batches: &[Batch<'_>],
+) -> Result<Vec<Applied>> {
     let may_swap_values = batches.iter().any(|batch| batch.puts.len() > 1);
-    let applied = match apply_in(connection, batches, SqliteStrategy::InPlace) {
+    let applied = match apply_in(connection, scans, batches, SqliteStrategy::InPlace) {
         Err(WriteError::Sqlite(error)) if is_taken(&error) && may_swap_values => {
-            apply_in(connection, batches, SqliteStrategy::Reinsert)
+            apply_in(connection, scans, batches, SqliteStrategy::Reinsert)
         }
         applied => applied,
     };
@@ -65,11 +70,12 @@ impl From<Error> for WriteError {
 
 fn apply_in(
     connection: &mut Connection,
+    scans: &mut KeyScans,
     batches: &[Batch<'_>],
     strategy: SqliteStrategy,
 ) -> Result<Vec<Applied>, WriteError> {
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    let applied = batches.iter().map(|batch| write_batch(&transaction, batch, strategy));
+    let applied = batches.iter().map(|batch| write_batch(&transaction, scans, batch, strategy));
     let applied = applied.collect::<Result<_, _>>()?;
     transaction.commit()?;
     Ok(applied)
@@ -77,6 +83,7 @@ fn apply_in(
 
 fn write_batch(
     transaction: &Transaction<'_>,
+    scans: &mut KeyScans,
     batch: &Batch<'_>,
     strategy: SqliteStrategy,
 ) -> Result<Applied, WriteError> {
@@ -84,9 +91,12 @@ fn write_batch(
     if batch.plan.has_table() {
         let triggers = IndexTriggers::install(transaction, &batch.plan.table)?;
         let conflict = conflict_clause(transaction, batch.plan, &triggers)?;
+        // The rows that are about to go may be the only samples.
+        let spelling = Spelling::of(transaction, batch.plan)?;
+        let mut lookup = KeyLookup::new(transaction, batch.plan, scans)?;
         // Deletes come first: a row that is put may need a unique value of one that goes.
-        delete(transaction, batch.plan, batch.deletes, &mut applied)?;
-        put(transaction, batch.plan, batch.puts, strategy, conflict, &mut applied)?;
+        delete(transaction, batch, &mut lookup, &mut applied)?;
+        put(transaction, batch, &mut lookup, &spelling, strategy, conflict, &mut applied)?;
         triggers.remove(transaction)?;
     }
     keep_state(transaction, batch.state)?;
@@ -107,26 +117,26 @@ fn conflict_clause(
 /// Writes the rows of a batch that are not so already.
 fn put(
     transaction: &Transaction<'_>,
-    plan: &Plan,
-    puts: &[(Key, Row)],
+    &Batch { plan, puts, .. }: &Batch<'_>,
+    lookup: &mut KeyLookup<'_>,
+    spelling: &Spelling,
     strategy: SqliteStrategy,
     conflict: &str,
     applied: &mut Applied,
 ) -> Result<(), WriteError> {
     let insert = RowWriter::new(plan, insert_sql(plan, &plan.names(), conflict));
     let update = RowWriter::new(plan, update_sql(plan, conflict));
-    let mut lookup = KeyLookup::new(transaction, plan)?;
     let mut removed = Vec::new();
     for (key, row) in puts {
         let there = match plan.is_multiset() {
             true => None,
             false => lookup.find(key)?,
         };
-        if there.as_ref() == Some(row) {
+        if there.as_ref().is_some_and(|there| there.canonical == *row) {
             applied.equal += 1;
             continue;
         }
-        let values = to_store(plan, row)?;
+        let values = to_store(plan, spelling, row, there.as_ref())?;
         match there {
             Some(_) => applied.updated += 1,
             None => applied.inserted += 1,
@@ -209,8 +219,9 @@ fn altered(plan: &Plan, kept: &[u8], wanted: &[u8]) -> Result<Error> {
         differing.map(|(column, _)| format!("{} ({})", column.name, column.declared)).collect();
     let what =
         format!("{}: SQLite would keep another value in {}", plan.table, columns.join(" and "));
-    Ok(Error::invalid(codes::ROW_REFUSED, what)
-        .hint("SQLite cannot store NaN, or keep text such as 007 in a numeric column"))
+    Ok(Error::invalid(codes::ROW_REFUSED, what).hint(
+        "a numeric column cannot store NaN, text such as 007, or more digits than a double has",
+    ))
 }
 
 /// A deleted row, including the columns outside the plan.
@@ -231,7 +242,7 @@ fn take_out(
     let key = &values[..plan.key];
     let mut select = transaction.prepare_cached(&sql)?;
     let values = select.query_row(params_from_iter(key.iter().map(sql_value)), |row| {
-        (0..names.len()).map(|i| row.get_ref(i).map(|v| read::value(v).to_owned())).collect()
+        read::values(row, names.len())
     })?;
     let delete = format!("DELETE FROM {table} WHERE {condition}");
     transaction.prepare_cached(&delete)?.execute(params_from_iter(key.iter().map(sql_value)))?;
@@ -284,32 +295,27 @@ fn update_sql(plan: &Plan, conflict: &str) -> String {
     format!("UPDATE {conflict} {} SET {set} WHERE {}", quoted(&plan.table), key_condition(plan))
 }
 
-/// The values of a canonical row as this file's columns keep them.
-fn to_store(plan: &Plan, row: &[u8]) -> Result<Vec<Value>, WriteError> {
-    let values = plan.values(row)?.into_iter().zip(&plan.columns);
-    Ok(values.map(|(value, column)| keep_as(value, column)).collect())
-}
-
-fn keep_as(value: Value, column: &PlannedColumn) -> Value {
-    let is_declared = |parts: [&str; 2]| {
-        let declared = column.declared.to_ascii_uppercase();
-        parts.iter().any(|part| declared.contains(part))
-    };
-    match (&value, column.agreed) {
-        (Value::Text(id), Type::Uuid) if is_declared(["BLOB", "BINARY"]) => {
-            uuid_bytes(id).map_or(value, Value::Blob)
+/// The values of a canonical row as the file spells them. A value that stays, as in the key, keeps its spelling.
+fn to_store(
+    plan: &Plan,
+    spelling: &Spelling,
+    row: &[u8],
+    there: Option<&StoredRow>,
+) -> Result<Vec<Value>> {
+    let mut values = spelling.apply(plan.values(row)?);
+    if let Some(there) = there {
+        let (new, old) = (plan.values(row)?, plan.values(&there.canonical)?);
+        for at in (0..values.len()).filter(|at| new[*at] == old[*at]) {
+            values[at].clone_from(&there.values[at]);
         }
-        (Value::Blob(bytes), Type::Bytes) if is_declared(["TEXT", "CHAR"]) => {
-            String::from_utf8(bytes.clone()).map_or(value, Value::Text)
-        }
-        _ => value,
     }
+    Ok(values)
 }
 
 fn delete(
     transaction: &Transaction<'_>,
-    plan: &Plan,
-    keys: &[Key],
+    &Batch { plan, deletes: keys, .. }: &Batch<'_>,
+    lookup: &mut KeyLookup<'_>,
     applied: &mut Applied,
 ) -> Result<(), WriteError> {
     if plan.is_multiset() {
@@ -317,10 +323,8 @@ fn delete(
     }
     let sql = format!("DELETE FROM {} WHERE {}", quoted(&plan.table), key_condition(plan));
     let mut delete = transaction.prepare_cached(&sql)?;
-    let mut lookup = KeyLookup::new(transaction, plan)?;
     for key in keys {
-        let Some(row) = lookup.find(key)? else { continue };
-        let values = to_store(plan, &row)?;
+        let Some(StoredRow { values, .. }) = lookup.find(key)? else { continue };
         applied.deleted +=
             delete.execute(params_from_iter(values[..plan.key].iter().map(sql_value)))? as u64;
     }

@@ -11,8 +11,9 @@ use rusqlite::limits::Limit;
 use rusqlite::{Connection, MAIN_DB, TransactionBehavior, ffi};
 use syncline_base::change::quoted;
 
+use crate::endpoint::canon::form::takes_bare_uuid;
 use crate::endpoint::ddl::{
-    AddedColumn, Carried, CarriedColumn, DefaultValue, standard_declaration,
+    AddedColumn, Carried, CarriedColumn, DefaultValue, is_text_in_sqlite, standard_declaration,
 };
 use crate::endpoint::table::list;
 use crate::endpoint::{Column, Engine, Table, Type};
@@ -27,11 +28,10 @@ fn declared(column: &Column) -> String {
     match column.kind {
         Type::Stored => column.declared.clone(),
         Type::Integer => "INTEGER".into(),
-        Type::Decimal { .. } if column.size.is_some_and(|size| size <= 15) => size("DECIMAL"),
-        // Only SQLite itself has it so.
-        Type::Decimal { exact: false } => column.declared.clone(),
         // Numeric affinity would round it.
-        Type::Decimal { .. } | Type::Fixed { .. } | Type::Number { .. } => "TEXT DECIMAL".into(),
+        _ if is_text_in_sqlite(column) => "TEXT DECIMAL".into(),
+        Type::Decimal { exact: false } => standard_declaration(&column.declared),
+        Type::Decimal { .. } | Type::Fixed { .. } | Type::Number { .. } => size("DECIMAL"),
         Type::Real { .. } => "REAL".into(),
         Type::Text { .. } => "TEXT".into(),
         Type::Bytes => "BLOB".into(),
@@ -40,6 +40,7 @@ fn declared(column: &Column) -> String {
         Type::Timestamptz { .. } => "TIMESTAMPTZ".into(),
         Type::Date => "DATE".into(),
         Type::Time { .. } => "TIME".into(),
+        Type::Uuid if takes_bare_uuid(column.size) => size("CHAR"),
         Type::Uuid => "TEXT UUID".into(),
         // Of a document that is a number, numeric affinity would make a number.
         Type::Json | Type::Document { .. } => "TEXT JSON".into(),

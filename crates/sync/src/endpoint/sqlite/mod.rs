@@ -20,6 +20,7 @@ mod filter;
 mod held_types;
 mod index_triggers;
 mod indexes;
+mod lookup;
 mod pages;
 mod read;
 mod read_only;
@@ -28,6 +29,7 @@ mod registry;
 mod schema_text;
 mod site;
 mod snapshot_copy;
+mod spelling;
 #[cfg(test)]
 mod tests;
 
@@ -75,6 +77,7 @@ pub struct SqliteEndpoint {
     interrupt: Arc<Mutex<InterruptHandle>>,
     leaves: Leaves,
     schema_cache: SchemaCache,
+    key_scans: lookup::KeyScans,
     /// Tables whose keys SQLite does not give in canonical order.
     unordered: HashSet<String>,
 }
@@ -151,7 +154,7 @@ impl SqliteEndpoint {
     pub fn over(connection: Connection, address: String) -> Result<SqliteEndpoint> {
         prepare(&connection).map_err(failed)?;
         let interrupt = Arc::new(Mutex::new(connection.get_interrupt_handle()));
-        let (own, leaves, schema_cache, unordered) = Default::default();
+        let (own, leaves, schema_cache, key_scans, unordered) = Default::default();
         Ok(SqliteEndpoint {
             address,
             file: None,
@@ -160,6 +163,7 @@ impl SqliteEndpoint {
             interrupt,
             leaves,
             schema_cache,
+            key_scans,
             unordered,
         })
     }
@@ -326,7 +330,7 @@ impl Endpoint for SqliteEndpoint {
             filter::check(&self.connection, batch.plan)?;
         }
         refuse_unscoped(self, batches)?;
-        apply::apply(&mut self.connection, batches)
+        apply::apply(&mut self.connection, &mut self.key_scans, batches)
     }
 
     fn counters(&mut self) -> Result<Vec<Counter>> {

@@ -3,13 +3,10 @@
 use std::collections::{HashMap, HashSet};
 
 use rusqlite::types::ValueRef as Sql;
-use rusqlite::{
-    CachedStatement, Connection, Row as SqlRow, Statement, StatementStatus, params_from_iter,
-};
+use rusqlite::{Connection, Row as SqlRow, Statement, StatementStatus, params_from_iter};
 use syncline_base::change::affinity::Affinity;
 use syncline_base::change::{Digest, Value, ValueRef, quoted};
-use syncline_base::codes;
-use syncline_base::error::{Error, Result};
+use syncline_base::error::Result;
 use syncline_base::sqlite_format::text;
 
 use super::affinity::compares_as_agreed;
@@ -17,12 +14,13 @@ use super::collations;
 use super::failure::failed;
 use super::pages::Rowids;
 use super::record::RecordReader;
+use super::spelling::Spelling;
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::chunk::Range;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
 use crate::endpoint::table::list;
 use crate::endpoint::version::{self, lowest_spelling};
-use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, nth_of};
+use crate::endpoint::{Key, Plan, PlannedColumn, Sink, Type, nth_of};
 
 /// The most ranges that are read one by one if no index has the key's order, since each costs a scan.
 const MAX_SCANS: usize = 8;
@@ -37,11 +35,32 @@ pub(super) fn sql_value(value: &Value) -> Sql<'_> {
     }
 }
 
-fn selection(plan: &Plan, conditions: &[String]) -> String {
+/// Selects the plan's columns, and after them the result of [`collides`], if it has one.
+pub(super) fn selection(plan: &Plan, conditions: &[String]) -> String {
     // If a column was dropped meanwhile, SQLite would read its unqualified name as a string.
     let qualified = |name: &String| format!("{}.{}", quoted(&plan.table), quoted(name));
-    let columns: Vec<String> = plan.names().iter().map(qualified).collect();
+    let columns: Vec<String> = plan.names().iter().map(qualified).chain(collides(plan)).collect();
     selected(plan, &columns.join(", "), conditions)
+}
+
+/// SQL for whether another row's key differs from this one only beyond the microsecond, if the plan drops such digits.
+fn collides(plan: &Plan) -> Option<String> {
+    let key = &plan.columns[..plan.key];
+    let time = key.iter().rfind(|it| it.agreed.digits() == Some(Type::ANY_DIGITS))?;
+    let (table, name) = (quoted(&plan.table), quoted(&time.name));
+    let rest = key.iter().filter(|it| it.name != time.name).map(|it| quoted(&it.name));
+    let same_rest = String::from_iter(rest.map(|it| format!(" AND _other.{it} IS {table}.{it}")));
+    let (own, other) = (format!("{table}.{name}"), format!("_other.{name}"));
+    let micros = |it: &str| format!("(substr({it}, 1, 17), CAST(substr({it}, 18, 9) AS REAL))");
+    // Every spelling of this microsecond begins with the prefix, so the index finds them.
+    let prefix = format!("rtrim(substr({own}, 1, 26), '0.')");
+    Some(format!(
+        "CASE WHEN substr({own}, 20, 8) GLOB '.{}' THEN EXISTS (SELECT 1 FROM {table} AS _other \
+         WHERE {other} BETWEEN {prefix} AND {prefix} || '~' AND {other} <> {own} AND {} = {}{same_rest}) END",
+        "[0-9]".repeat(7),
+        micros(&other),
+        micros(&own)
+    ))
 }
 
 fn selected(plan: &Plan, what: &str, conditions: &[String]) -> String {
@@ -59,6 +78,8 @@ pub struct SqliteRenderer<'a> {
     plan: &'a Plan,
     /// For each column, whether it [`holds_texts`] among numbers.
     texts: Vec<bool>,
+    /// Whether this row's key keeps all its digits, so that the row is held and replaces no other.
+    collides: bool,
     key: Key,
     row: Vec<u8>,
 }
@@ -66,10 +87,12 @@ pub struct SqliteRenderer<'a> {
 impl<'a> SqliteRenderer<'a> {
     pub fn new(plan: &'a Plan) -> SqliteRenderer<'a> {
         let texts = plan.columns.iter().map(holds_texts).collect();
-        SqliteRenderer { plan, texts, key: Vec::new(), row: Vec::new() }
+        SqliteRenderer { plan, texts, collides: false, key: Vec::new(), row: Vec::new() }
     }
 
     pub(crate) fn render_sql(&mut self, row: &SqlRow<'_>) -> Result<(&[u8], &[u8])> {
+        let extra = row.get_ref(self.plan.columns.len());
+        self.collides = self.plan.key > 0 && matches!(extra, Ok(Sql::Integer(1)));
         self.render(|i| Ok(value(row.get_ref(i).map_err(failed)?)))
     }
 
@@ -83,8 +106,9 @@ impl<'a> SqliteRenderer<'a> {
         self.row.clear();
         for (i, column) in self.plan.columns.iter().enumerate() {
             let value = value_at(i)?;
-            let ready =
-                form::is_ready(value, column.agreed) || self.texts[i] && is_other_text(value);
+            let ready = form::is_ready(value, column.agreed)
+                || self.texts[i] && is_other_text(value)
+                || self.collides && i < self.plan.key && column.agreed.digits().is_some();
             let owned = if ready { None } else { Some(form::conform(value, column.agreed)) };
             let value = owned.as_deref().map_or(value, Value::as_ref);
             if i < self.plan.key {
@@ -120,18 +144,33 @@ pub(super) fn value(sql: Sql<'_>) -> ValueRef<'_> {
     }
 }
 
+/// The first values of a row.
+pub(super) fn values(row: &SqlRow<'_>, count: usize) -> rusqlite::Result<Vec<Value>> {
+    (0..count).map(|i| Ok(value(row.get_ref(i)?).to_owned())).collect()
+}
+
 fn each(
     plan: &Plan,
     select: &mut Statement<'_>,
     arguments: &[Value],
     mut then: impl FnMut(&[u8], &[u8]) -> Result<()>,
 ) -> Result<()> {
+    each_stored(plan, select, arguments, |key, row, _| then(key, row))
+}
+
+/// Passes each row's key, its canonical form, and the row as it is stored.
+pub(super) fn each_stored(
+    plan: &Plan,
+    select: &mut Statement<'_>,
+    arguments: &[Value],
+    mut then: impl FnMut(&[u8], &[u8], &SqlRow<'_>) -> Result<()>,
+) -> Result<()> {
     let mut renderer = SqliteRenderer::new(plan);
     let mut rows =
         select.query(params_from_iter(arguments.iter().map(sql_value))).map_err(failed)?;
-    while let Some(row) = rows.next().map_err(failed)? {
-        let (key, row) = renderer.render_sql(row)?;
-        then(key, row)?;
+    while let Some(stored) = rows.next().map_err(failed)? {
+        let (key, row) = renderer.render_sql(stored)?;
+        then(key, row, stored)?;
     }
     Ok(())
 }
@@ -247,49 +286,7 @@ fn selection_in(plan: &Plan, range: &Range) -> Result<(String, Vec<Value>)> {
     Ok((format!("{} ORDER BY {order}", selection(plan, &conditions)), arguments))
 }
 
-/// Finds rows by their keys, whatever the filter says.
-pub(super) struct KeyLookup<'a> {
-    plan: &'a Plan,
-    select: CachedStatement<'a>,
-}
-
-impl<'a> KeyLookup<'a> {
-    pub fn new(connection: &'a Connection, plan: &'a Plan) -> Result<KeyLookup<'a>> {
-        let everything = Plan { filter: None, ..plan.clone() };
-        let select = connection.prepare_cached(&by_key(&everything)).map_err(failed)?;
-        Ok(KeyLookup { plan, select })
-    }
-
-    pub fn find(&mut self, key: &[u8]) -> Result<Option<Row>> {
-        let mut there = None;
-        let values = canon::decode_key(key)?;
-        self.refuse_invalid_text(&values)?;
-        each(self.plan, &mut self.select, &values, |found, row| {
-            // The collation may match other keys too.
-            if found == key {
-                there = Some(row.to_vec());
-            }
-            Ok(())
-        })?;
-        Ok(there)
-    }
-
-    /// Fails if the table has this key as text that is not UTF-8. A write would add a second row, with a blob as its key.
-    fn refuse_invalid_text(&mut self, key: &[Value]) -> Result<()> {
-        let cells = self.plan.columns.iter().zip(key);
-        if cells.clone().all(|cell| invalid_text(cell).is_none()) {
-            return Ok(());
-        }
-        let as_text = cells.map(|cell| invalid_text(cell).map_or(sql_value(cell.1), Sql::Text));
-        if !self.select.exists(params_from_iter(as_text)).map_err(failed)? {
-            return Ok(());
-        }
-        let what = format!("{}: the row's key is text that is not UTF-8", self.plan.table);
-        Err(Error::invalid(codes::ROW_REFUSED, what).hint("correct the key on both sides"))
-    }
-}
-
-fn by_key(plan: &Plan) -> String {
+pub(super) fn by_key(plan: &Plan) -> String {
     let of_key = plan.columns[..plan.key].iter();
     let equal = of_key.map(|column| format!("{} IS ?", quoted(&column.name)));
     selection(plan, &equal.collect::<Vec<_>>())
@@ -314,8 +311,10 @@ pub(super) fn keys(
     let mut missing: HashSet<&[u8]> = keys.iter().map(Vec::as_slice).collect();
     select.reset_status(StatementStatus::FullscanStep);
     let mut is_indexed = true;
+    let spelling = Spelling::of(connection, &plan.only_key())?;
     for wanted in keys {
-        each(plan, &mut select, &canon::decode_key(wanted)?, |key, row| match key == wanted {
+        let spelled = spelling.apply(canon::decode_key(wanted)?);
+        each(plan, &mut select, &spelled, |key, row| match key == wanted {
             true => {
                 missing.remove(key);
                 sink(key, row)
@@ -346,14 +345,14 @@ fn may_be_invalid_text(plan: &Plan, key: &[u8]) -> bool {
         .is_ok_and(|key| plan.columns.iter().zip(&key).any(|it| invalid_text(it).is_some()))
 }
 
-fn invalid_text<'v>((column, value): (&PlannedColumn, &'v Value)) -> Option<&'v [u8]> {
+pub(super) fn invalid_text<'v>((column, value): (&PlannedColumn, &'v Value)) -> Option<&'v [u8]> {
     let Value::Blob(bytes) = value else { return None };
     let is_text = Affinity::of(&column.declared) == Affinity::Text;
     (is_text && std::str::from_utf8(bytes).is_err()).then_some(bytes)
 }
 
 /// Whether a column holds each value in its canonical form only: a uuid in a column of texts may be in upper case.
-fn is_spelled_once(column: &PlannedColumn) -> bool {
+pub(super) fn is_spelled_once(column: &PlannedColumn) -> bool {
     let declared = column.declared.to_ascii_uppercase();
     match column.agreed {
         Type::Stored => true,

@@ -29,7 +29,8 @@ pub struct Welcome {
     /// True from release 0.5.0 on, whose clients read it. Nothing else sets a gateway of 0.4.0 apart.
     #[serde(default)]
     pub knows_exact_types: bool,
-    /// Whether it describes columns with `old_form`, and obeys `is_printed` in a plan. A client of 0.5.0 never sets that.
+    /// Whether it describes columns with `old_form`, and obeys `is_printed` and `Type::ANY_DIGITS` in a plan. A client of
+    /// 0.5.0 uses neither.
     #[serde(default)]
     pub knows_printed_forms: bool,
 }

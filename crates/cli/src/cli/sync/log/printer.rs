@@ -13,7 +13,7 @@ use syncline_sync::log::{Finished, Follower, PendingComparison, RoundSummary};
 use syncline_sync::repeat::log::{LogObserver, LogTask};
 use syncline_sync::{Event, SyncReport, TableReport};
 
-use crate::cli::comparison::{Progress, counted, number};
+use crate::cli::comparison::{Progress, counted, number, truncated_times};
 use crate::cli::output::{note, print_line, printable, size};
 use crate::cli::sync::changes::{Lines, RoundPrinter};
 use crate::cli::sync::report::leftovers;
@@ -163,6 +163,7 @@ impl LogObserver for Printer {
     fn finished(&mut self, finished: &Finished, follower: &Follower) -> Result<()> {
         let report = follower.report();
         let leftovers = leftovers(&report);
+        let times = truncated_times(&report.truncated_times);
         self.print_summary(report)?;
         self.close()?;
         for warning in &finished.warnings {
@@ -190,7 +191,7 @@ impl LogObserver for Printer {
         }
         let limits = if self.is_partial { " in the named rows and columns" } else { "" };
         print_line(format_args!(
-            "{leftovers}finished: {} compared and equal{limits}, and nobody wrote to A meanwhile\n{:.1} s",
+            "{leftovers}finished: {} compared and equal{limits}, and nobody wrote to A meanwhile{times}\n{:.1} s",
             counted(finished.tables, "table"),
             self.out.progress.began().elapsed().as_secs_f64()
         ))

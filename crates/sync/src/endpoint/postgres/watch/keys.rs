@@ -86,6 +86,8 @@ impl KeyColumn {
             Base::Float8 => Value::Real(text.parse().ok()?),
             Base::Bytea => Value::Blob(hex::decode(text.strip_prefix(r"\x")?).ok()?),
             Base::Char => Value::Text(text.trim_end_matches(' ').to_owned()),
+            Base::Other if self.agreed == Type::Integer => super::super::interval::micros(text)
+                .map_or_else(|| Value::Text(text.into()), Value::Integer),
             Base::Timestamptz => Value::Text(text.replacen("+00", "", 1)),
             Base::Numeric if text.contains('.') && !matches!(self.agreed, Type::Text { .. }) => {
                 Value::Text(text.trim_end_matches('0').trim_end_matches('.').to_owned())

@@ -1,0 +1,215 @@
+"""Values arrive as B's application would have written them."""
+
+import re
+import sqlite3
+
+from harness import MYSQLS, SERVERS, each, wait_until
+
+ID = "0b7e2c1a-5d3f-4e8a-9c21-7f6a5b4c3d2e"
+OTHER_ID = "ffffffff-5d3f-4e8a-9c21-7f6a5b4c3d2e"
+
+
+def is_refused(database, statement):
+    try:
+        database.sql(statement)
+    except sqlite3.IntegrityError:
+        return True
+    return False
+
+
+@each(*((engine, site) for engine in SERVERS for site in ("", "--site=shop=one")))
+def test_numbers_are_numbers_in_sqlite_while_they_fit(scene, engine, site):
+    key, price = ("numeric(20)", "numeric") if engine == "postgres" else ("bigint unsigned", "decimal(40,20)")
+    a = scene.database(
+        engine,
+        f"CREATE TABLE t (id {key} PRIMARY KEY, price {price}, exact {price})",
+        "INSERT INTO t VALUES (9, 9.5, 0.12345678901234567891), (10, 250, 1), (9223372036854775807, 1000.25, 1)",
+    )
+    b = scene.database("sqlite")
+    flags = ["--create", *filter(None, [site])]
+    assert "the numbers of exact as text" in scene.run("sync", a, b, *flags).stderr
+    assert b.sql("SELECT id FROM t WHERE price > 100 ORDER BY id") == [(10,), (2**63 - 1,)]
+    assert b.value("SELECT exact FROM t WHERE id = 9") == "0.12345678901234567891"
+
+    a.sql("INSERT INTO t VALUES (18446744073709551615, 1, 1), (11, 0.12345678901234567891, 1), (12, 1, 1)")
+    later = scene.run("sync", a, b, *flags, code=1)
+    assert "2 rows held" in later.stdout and "the numbers of exact as text" in later.stderr
+    assert b.value("SELECT count(*) FROM t") == 4
+
+
+@each(*MYSQLS)
+def test_sqlite_numbers_an_unsigned_id(scene, engine):
+    a = scene.database(
+        engine, "CREATE TABLE t (id bigint unsigned AUTO_INCREMENT PRIMARY KEY)", "INSERT INTO t VALUES (9)"
+    )
+    b = scene.database("sqlite")
+    scene.run("sync", a, b, "--create")
+    b.sql("INSERT INTO t DEFAULT VALUES")
+    assert b.rows("t") == [(9,), (10,)]
+
+
+def test_created_checks_accept_what_a_accepts(scene):
+    a = scene.database(
+        "postgres",
+        """CREATE TABLE t (id int PRIMARY KEY, long numeric CHECK (long >= 0.00 AND long <= 100),
+            share numeric CHECK (share < 1), net numeric(5,2), tax numeric(5,2), gross numeric(5,2),
+            CHECK (net + tax = gross));
+        INSERT INTO t VALUES (1, 25.00000000000000000001, 0.99999999999999999999, 0.1, 0.2, 0.3), (2, 0, 0, 1, 1, 2)""",
+    )
+    b = scene.database("sqlite")
+    assert scene.run("sync", a, b, "--create").stderr.count("not carried over: CHECK") == 2
+    assert is_refused(b, "UPDATE t SET long = '100.5'")
+
+
+def braced(uuid):
+    return f"{{{uuid}}}"
+
+
+def bare(uuid):
+    return uuid.replace("-", "")
+
+
+@each(str.upper, bare, braced)
+def test_uuids_keep_the_spelling_of_a_file(scene, spell):
+    tables = """CREATE TABLE cart (id {0} PRIMARY KEY, n int);
+        CREATE TABLE item (id int PRIMARY KEY, cart {0} REFERENCES cart)"""
+    a = scene.database("postgres", tables.format("uuid"), f"INSERT INTO cart VALUES ('{ID}', 1), ('{OTHER_ID}', 1)")
+    a.sql(f"INSERT INTO item VALUES (1, '{ID}'), (2, '{OTHER_ID}')")
+    b = scene.database("sqlite", *tables.format("text").split(";"), f"INSERT INTO cart VALUES ('{spell(ID)}', 0)")
+    scene.run("sync", a, scene.gateway(b).url)
+    assert b.sql("SELECT cart, n FROM item JOIN cart ON cart.id = cart ORDER BY 1") == [
+        (spell(ID), 1),
+        (spell(OTHER_ID), 1),
+    ]
+
+
+@each(("sqlite", "postgres"), ("postgres", "postgres"), *((engine, "postgres") for engine in MYSQLS))
+def test_char_32_gets_32_digits_and_keys_in_capitals_are_found(scene, target, source):
+    a = scene.database(source, "CREATE TABLE t (id uuid PRIMARY KEY, n int)")
+    a.sql(f"INSERT INTO t VALUES ('{ID}', 1), ('{OTHER_ID}', 1)")
+    b = scene.database(target, "CREATE TABLE t (id char(32) PRIMARY KEY, n int)")
+    scene.run("sync", a, b)
+    b.sql(f"UPDATE t SET id = upper(id), n = 0 WHERE id = '{bare(OTHER_ID)}'")
+    scene.run("sync", a, b)
+    assert b.rows("t") == [(bare(ID), 1), (bare(OTHER_ID).upper(), 1)]
+
+
+def test_a_log_finds_times_in_any_spelling(scene):
+    spellings = ["2024-01-01 00:00:00.000000", "2024-01-02T02:00:00+02:00", "2024-01-03", "2024-01-04T00:00:00Z"]
+    a = scene.database("postgres", "CREATE TABLE t (at timestamp PRIMARY KEY, n int)")
+    a.sql("INSERT INTO t SELECT date '2024-01-01' + n, 0 FROM generate_series(0, 3) n")
+    b = scene.database("sqlite", "CREATE TABLE t (at datetime PRIMARY KEY, n int)")
+    b.sql(*(f"INSERT INTO t VALUES ('{it}', 0)" for it in spellings))
+    scene.follow(a, b).wait_for('"following"')
+    a.sql("UPDATE t SET n = 1; DELETE FROM t WHERE at = '2024-01-04'; INSERT INTO t VALUES ('2024-01-05', 2)")
+    wanted = [*((it, 1) for it in spellings[:3]), ("2024-01-05 00:00:00.000000", 2)]
+    wait_until("B has the changes", lambda: b.rows("t") == wanted)
+
+
+@each(
+    (None, "2024-05-06 07:08:09.120000", "2024-05-06 07:08:10"),
+    ("2020-01-01T00:00:00.123Z", "2024-05-06T07:08:09.120Z", "2024-05-06T07:08:10.000Z"),
+    ("2020-01-01 00:00:00 +0000 UTC", "2024-05-06 07:08:09.120000 +0000 UTC", "2024-05-06 07:08:10 +0000 UTC"),
+)
+def test_new_times_are_spelled_like_old_ones(scene, old, fraction, whole):
+    a = scene.database("postgres", "CREATE TABLE t (id int PRIMARY KEY, at timestamp)")
+    a.sql("INSERT INTO t VALUES (1, NULL), (2, '2024-05-06 07:08:09.12'), (3, '2024-05-06 07:08:10')")
+    b = scene.database("sqlite", "CREATE TABLE t (id int PRIMARY KEY, at datetime)")
+    b.sql(f"INSERT INTO t VALUES (1, nullif('{old}', 'None'))")
+    scene.run("sync", a, b)
+    assert b.rows("t") == [(1, None), (2, fraction), (3, whole)]
+
+
+@each(*SERVERS)
+def test_times_of_go_and_dotnet_arrive(scene, engine):
+    a = scene.database(
+        "sqlite",
+        "CREATE TABLE t (id integer PRIMARY KEY, go datetime, net datetime, utc datetime)",
+        """INSERT INTO t VALUES (1, '2024-06-25 14:34:01.574204593 +0200 CEST m=+0.000000001',
+            '2024-06-25T12:34:01.5742049Z', '2024-06-25 12:34:01.574204000 +0000 UTC')""",
+    )
+    b = scene.database(engine)
+    for verdict in (scene.run("sync", scene.gateway(a).url, b, "--create"), scene.run("diff", a, b)):
+        assert "times to the microsecond only in t.go, t.net\n" in verdict.stdout
+    assert {str(it) for it in b.rows("t")[0][1:]} == {"2024-06-25 12:34:01.574204"}
+
+    coarse = scene.database(engine, "CREATE TABLE t (id int PRIMARY KEY, go timestamp(3) NULL)")
+    assert "1 row held" in scene.run("sync", a, coarse, "--columns", "t.go", code=1).stdout
+
+
+@each(*SERVERS)
+def test_times_that_would_collide_in_a_key_are_held(scene, engine):
+    a = scene.database("sqlite", "CREATE TABLE t (sensor int, at datetime, PRIMARY KEY (sensor, at))")
+    rows = [
+        (1, "10.000001001"),
+        (1, "10.000001002"),
+        (2, "10.000001003"),
+        (1, "10.000002001"),
+        (1, "20"),
+        (1, "20.0000001"),
+    ]
+    a.sql(*(f"INSERT INTO t VALUES ({sensor}, '2024-01-01 00:00:{second}Z')" for sensor, second in rows))
+    b = scene.database(engine)
+    for _ in range(2):
+        assert "3 rows held" in scene.run("sync", a, b, "--create", code=1).stdout
+        assert [(sensor, at.second, at.microsecond) for sensor, at in b.rows("t")] == [
+            (1, 10, 2),
+            (1, 20, 0),
+            (2, 10, 1),
+        ]
+
+
+@each(*SERVERS)
+def test_a_statement_converts_milliseconds(scene, engine):
+    a = scene.database(
+        "sqlite", "CREATE TABLE t (id int PRIMARY KEY, at datetime)", "INSERT INTO t VALUES (1, 1719318841574)"
+    )
+    b = scene.database(engine)
+    a.sql(re.search("UPDATE .*", scene.run("sync", a, b, "--create", code=1).stderr).group())
+    scene.run("sync", a, b)
+    assert str(b.value("SELECT at FROM t")) == "2024-06-25 12:34:01.574000"
+
+
+@each(
+    ("mariadb", "postgres"),
+    ("postgres", "mariadb"),
+    ("postgres", "mysql"),
+    ("sqlite", "postgres"),
+    ("sqlite", "mariadb"),
+)
+def test_a_default_keeps_its_time_zone(scene, source, target):
+    local, utc = {
+        "mariadb": ("datetime DEFAULT CURRENT_TIMESTAMP", "datetime DEFAULT utc_timestamp()"),
+        "postgres": ("timestamp DEFAULT now()", "timestamptz DEFAULT now()"),
+        "sqlite": ("datetime DEFAULT (datetime('now', 'localtime'))", "datetime DEFAULT CURRENT_TIMESTAMP"),
+    }[source]
+    a = scene.database(source, f"CREATE TABLE t (id int PRIMARY KEY, here {local}, utc {utc})")
+    b = scene.database(target)
+    scene.run("sync", a, b, "--create")
+    b.sql(
+        "SET timezone = 'Asia/Tokyo'" if target == "postgres" else "SET time_zone = '+09:00'",
+        "INSERT INTO t (id) VALUES (1)",
+    )
+    [(_, here, utc)] = b.rows("t")
+    assert round((here - utc).total_seconds() / 60) == 9 * 60
+
+
+@each(*MYSQLS)
+def test_char_comes_back_without_padding(scene, engine):
+    a = scene.database(engine, "CREATE TABLE t (code char(5) PRIMARY KEY, n int)", "INSERT INTO t VALUES ('ab', 1)")
+    b = scene.database("postgres")
+    scene.follow(a, b, "--create").wait_for('"following"')
+    a.sql("UPDATE t SET n = 2")
+    wait_until("B has the change", lambda: b.rows("t") == [("ab", 2)])
+
+
+@each("sqlite", "mariadb")
+def test_durations_are_microseconds_beside_an_integer(scene, engine):
+    a = scene.database("postgres", "CREATE TABLE t (id int PRIMARY KEY, span interval)")
+    a.sql("INSERT INTO t VALUES (1, '-1 day 23:59:59.5'), (2, '2 days'), (3, '-100:00:00.000001'), (4, '0')")
+    b = scene.database(engine, "CREATE TABLE t (id int PRIMARY KEY, span bigint)")
+    scene.run("sync", a, b)
+    assert b.rows("t") == [(1, -500_000), (2, 172_800_000_000), (3, -360_000_000_001), (4, 0)]
+    back = scene.database("postgres", "CREATE TABLE t (id int PRIMARY KEY, span interval)")
+    scene.run("sync", b, back)
+    assert back.rows("t") == a.rows("t")
