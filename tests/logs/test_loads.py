@@ -153,3 +153,40 @@ def test_unsigned_and_decimal_keys_are_read_once_in_numeric_order(scene, engine)
         assert rows_read() - before < 3 * 5000, f"{kind}: {rows_read() - before} rows were read"
         assert_equal(a, b)
         sync.kill()
+
+
+@each("direct", "gateway", "--state")
+def test_a_load_that_resumes_under_another_address_builds_its_indexes(scene, route):
+    a = scene.database("sqlite", *SCHEMA[::2], "CREATE INDEX by_both ON owners (code, id)")
+    b = scene.database("postgres")
+    target = scene.gateway(b).url if route == "gateway" else b
+    flags = ["--create", *["--state", scene.folder / "state.json"] * (route == "--state")]
+    a.sql("ALTER TABLE owners ADD photo blob", "UPDATE owners SET photo = randomblob(100000)")
+    first = scene.spawn("sync", a, target, *flags, "--limit-rate", "10KiB/s")
+    wait_until("the table exists", b.tables)
+    first.kill()
+    a.sql(f"VACUUM INTO '{scene.folder / 'moved.db'}'")
+    scene.run("sync", scene.folder / "moved.db", target, *flags)
+    assert b.value("SELECT to_regclass('by_both')")
+
+
+@each("one_code", "owned", "by_owner")
+def test_a_restart_waits_for_the_statement_of_a_killed_load(scene, name):
+    a = scene.database("postgres", *SCHEMA, "CREATE INDEX by_owner ON pets (owner)")
+    b = scene.database(
+        "postgres",
+        f"""CREATE SEQUENCE released; CREATE FUNCTION linger() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
+            WHILE current_query() ~ '(ADD CONSTRAINT|INDEX) "{name}"' AND NOT (SELECT is_called FROM released) LOOP
+                PERFORM pg_sleep(0.05);
+            END LOOP; END $$;
+        CREATE EVENT TRIGGER linger ON ddl_command_end EXECUTE FUNCTION linger()""",
+    )
+    scene.environment["SYNCLINE_LOAD_BARE"] = "1"
+    first = scene.spawn("sync", a, b, "--create")
+    wait_until("the statement runs", lambda: b.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"))
+    first.kill()
+    second = scene.spawn("sync", a, b)
+    second.wait_for("waiting for B")
+    b.sql("SELECT nextval('released')")
+    assert second.wait() == 0
+    assert constraints(b) == {"one_code", "owned"} and b.value("SELECT to_regclass('by_owner')")

@@ -348,7 +348,7 @@ pub trait Endpoint: Send {
     /// The statement that would add a column like this one.
     fn add_column_statement(&self, table: &str, column: &Column) -> Result<String>;
 
-    /// Creates tables like these, atomically if the engine has transactional DDL.
+    /// Creates tables like these, atomically if the engine has transactional DDL. An error names the refused table.
     fn make(&mut self, tables: &[Table]) -> Result<()> {
         let statements = self.create_statements(tables)?;
         self.create(&statements)
@@ -372,6 +372,11 @@ pub trait Endpoint: Send {
 
     /// Runs DDL from `create_statements` or `add_column_statement`. A gateway refuses this and only offers `make`.
     fn create(&mut self, statements: &[String]) -> Result<()>;
+
+    /// The DDL that the server is running for other sessions of Syncline. It may go on after its sync has ended.
+    fn running_ddl(&mut self) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
 
     /// Unavoidable side effects of writing these tables, such as triggers.
     ///

@@ -244,7 +244,8 @@ pub struct Table {
     /// is; [`super::ddl`] translates for other engines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub made_by: Vec<String>,
-    /// What [`Endpoint::detailed`](super::Endpoint::detailed) adds for `--create`.
+    /// What [`Endpoint::detailed`](super::Endpoint::detailed) adds for `--create`. Before that, only the table of an
+    /// extension has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub details: Option<TableDetails>,
 }
@@ -264,6 +265,13 @@ pub struct TableDetails {
     /// The names of constraints that B cannot give them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) taken_names: Vec<String>,
+    /// The types, collations, functions and attributes that B has refused. `None` if the sync or B's gateway is of 0.5.0,
+    /// and cannot try again without one of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) refused: Option<Vec<String>>,
+    /// A PostgreSQL extension owns the table.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_of_extension: bool,
 }
 
 /// How closely a new table follows its source. The sync chooses, and B's endpoint writes the statements.
@@ -295,7 +303,7 @@ pub(crate) enum TypeDefinition {
     Enum(Vec<String>),
     /// The base type, and what follows it in CREATE DOMAIN.
     Domain(String, String),
-    /// The extension of the same name.
+    /// Any other type. It comes from the extension of the same name, or B must already have it.
     Extension,
 }
 
@@ -320,6 +328,30 @@ impl Table {
 
     pub(crate) fn fidelity(&self) -> Fidelity {
         self.details.as_ref().map_or(Fidelity::Shared, |details| details.fidelity)
+    }
+
+    /// Whether the copy may get what B might refuse, because the sync can then do without just that.
+    pub(crate) fn is_negotiable(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.refused.is_some())
+    }
+
+    pub(crate) fn is_refused(&self, feature: &str) -> bool {
+        match self.details.as_ref().and_then(|details| details.refused.as_ref()) {
+            Some(refused) => refused.iter().any(|it| it == feature),
+            // Release 0.5.0 leaves these out.
+            None => {
+                ["INVISIBLE", "uuidv", "uuid_extract_"].iter().any(|it| feature.starts_with(it))
+            }
+        }
+    }
+
+    /// Whether a copy in the same engine gets this type or collation, which a particular server may lack.
+    pub(crate) fn keeps(&self, feature: &str) -> bool {
+        self.fidelity() == Fidelity::Full && !self.is_refused(feature)
+    }
+
+    pub(crate) fn is_of_extension(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.is_of_extension)
     }
 
     /// The plain indexes, if the table has its details.

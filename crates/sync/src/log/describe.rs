@@ -123,10 +123,14 @@ impl Describer<'_, '_> {
     /// Fails if no table is left. That ends the watch, which could not confirm any log without rounds.
     fn pair(&mut self, pauses: &mut Pauses) -> Result<Pairs> {
         let mut sides = Sides { a: self.watch.source(), b: &mut *self.b };
-        let prepared =
-            prepare(&mut sides, self.writing.options, pauses, self.writing.events, |b, found| {
-                forget_incomplete(b, found, self.saved, self.requests)
-            });
+        let prepared = prepare(
+            &mut sides,
+            self.writing.options,
+            pauses,
+            self.writing.events,
+            self.writing.stop,
+            |b, found| forget_incomplete(b, found, self.saved, self.requests),
+        );
         let cause = match prepared {
             Ok(found) if found.pairs.is_empty() => {
                 let what = format!("{} has no table to follow", sides.a.address());

@@ -110,6 +110,8 @@ pub(crate) struct Pairs {
     pub unknown_excludes: Vec<String>,
     /// Those, and the excluded tables that only B has.
     pub excludes_not_in_a: Vec<String>,
+    /// A's tables that are left out because an extension owns them.
+    pub of_extensions: Vec<String>,
 }
 
 /// What A and B contain, before anything is selected.
@@ -226,6 +228,12 @@ impl Selection {
         for name in &pairs.unknown_excludes {
             let option = quoting::command("--exclude {}", &[&quoting::list([name])]);
             warnings.push(format!("{option} has no effect: neither side has that table"));
+        }
+        if !pairs.of_extensions.is_empty() {
+            let names = pairs.of_extensions.join(", ");
+            warnings.push(format!(
+                "tables of extensions are left out unless --tables names them: {names}"
+            ));
         }
         for table in self.columns.iter().filter(|entry| !entry.contains('.')) {
             let option = quoting::command("--columns {}", &[&quoting::list([table])]);
@@ -355,7 +363,13 @@ impl Selection {
         let places = paired_names(&names(of_a.iter().copied()), &names(of_b.iter().copied()));
         let mut pairs = Pairs::default();
         let mut mismatches = Vec::new();
+        // CREATE EXTENSION makes and fills such a table, and fails if a copy is in its way.
+        let is_left_out = |table: &Table| table.is_of_extension() && self.tables.is_empty();
         for (table, place) in of_a.into_iter().zip(&places) {
+            if is_left_out(table) {
+                pairs.of_extensions.push(table.name.clone());
+                continue;
+            }
             let Some(other) = place.map(|place| of_b[place]) else {
                 pairs.only_a.push(table.clone());
                 continue;
@@ -383,7 +397,8 @@ impl Selection {
             pairs.pairs.push(Pair { a: table.clone(), b: other.clone(), agreement, slot });
         }
         let only_b = (0..of_b.len()).filter(|place| !places.contains(&Some(*place)));
-        pairs.only_b = only_b.map(|place| of_b[place].clone()).collect();
+        pairs.only_b =
+            only_b.map(|place| of_b[place]).filter(|it| !is_left_out(it)).cloned().collect();
         Ok((pairs, mismatches))
     }
 }

@@ -188,7 +188,7 @@ impl Run<'_> {
             if options.dry_run { would_stop(checked, events) } else { checked }?;
             self.memory.is_direction_checked = true;
         }
-        let mut pairs = prepare(sides, options, pauses, events, |_, _| Ok(()))?;
+        let mut pairs = prepare(sides, options, pauses, events, stop, |_, _| Ok(()))?;
         pairs.pairs =
             write_order(&pairs.pairs).into_iter().map(|at| pairs.pairs[at].clone()).collect();
         let mut keep = StateStore::for_sync(sides, options)?;

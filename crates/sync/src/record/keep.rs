@@ -106,7 +106,7 @@ impl StateStore {
         if removed.is_empty() { Ok(()) } else { self.write(b, pair.plan_b(), &removed) }
     }
 
-    /// The prefix of the indexes that `--create` has yet to create.
+    /// Where releases up to 0.5.0 recorded the indexes that `--create` has yet to create.
     pub(crate) fn index_prefix(&self) -> String {
         format!("{}/index/", self.prefix)
     }

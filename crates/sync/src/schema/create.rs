@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 
-use crate::endpoint::ddl::{self, parent_of, refers_to_key};
+use crate::endpoint::ddl::{self, Concession, Constraint, is_refusal, parent_of, refers_to_key};
 use crate::endpoint::table::{Fidelity, TableDetails};
-use crate::endpoint::{Column, Endpoint, Engine, ForeignKey, Table};
+use crate::endpoint::{Column, Endpoint, Engine, ForeignKey, Plan, PlannedColumn, Table};
 
 use super::indexes::{self, PendingIndex};
+use crate::compare::questions::count;
 use crate::event::{Event, Events};
 use crate::options::SyncOptions;
 use crate::pair::{Pair, Selection};
@@ -31,7 +32,11 @@ pub(crate) fn tables(
     ddl::set_fidelity(&mut tables, &existing, engine, fidelity(sides.b));
     let mut notes = match is_site && !options.constraints {
         true => ddl::replace_constraints(&mut tables, &existing, engine),
-        false => resolve_references(sides.b, &mut tables, &existing),
+        false => [
+            without_violated_references(sides, &mut tables)?,
+            resolve_references(sides.b, &mut tables, &existing),
+        ]
+        .concat(),
     };
     if !options.create {
         return Err(missing_tables(sides.b, &tables)?);
@@ -39,19 +44,35 @@ pub(crate) fn tables(
     notes.extend(advice);
     let mut pending = Vec::new();
     if !is_site {
-        pending.extend(tables.iter_mut().flat_map(PendingIndex::take_all));
+        // MySQL accepts a foreign key only if its parent has an index for it.
+        let keys = tables.iter().flat_map(|table| &table.foreign_keys).filter(|key| {
+            engine == Engine::Mysql
+                && parent_of(key, &tables, &[]).is_some_and(|it| !refers_to_key(key, it))
+        });
+        let needed = Vec::from_iter(keys.cloned());
+        pending
+            .extend(tables.iter_mut().flat_map(|table| PendingIndex::take_unless(table, &needed)));
         pending
             .extend(tables.iter_mut().flat_map(|table| PendingIndex::take_special(table, sides.b)));
     }
     if options.dry_run {
         for table in &tables {
             events(Event::Note(&format!("would create {}", table.name)));
+            let types = ddl::required_types(table).filter(|_| engine == Engine::Postgres);
+            notes.extend(types.map(|it| {
+                format!("{}: not carried over unless B has it: the type {it}", table.name)
+            }));
         }
         sides.b.create_statements(&tables)?;
     }
     notes.extend(indexes::postpone(sides, &pending, options)?);
     if !options.dry_run {
-        notes.extend(make(sides.b, &mut tables, &existing)?);
+        notes.extend(with_concessions(sides.b, &mut tables, &existing, |b, tables| {
+            // In MySQL, a failed attempt leaves the tables that it had created by then.
+            let listed = if engine == Engine::Mysql && !is_site { &b.tables()? } else { &existing };
+            let is_missing = |table: &&Table| listed.iter().all(|other| other.name != table.name);
+            b.make(&Vec::from_iter(tables.iter().filter(is_missing).cloned()))
+        })?);
     }
     if is_site {
         notes.extend(tables.iter().filter_map(|table| ddl::left_out_for_site(table, engine)));
@@ -68,44 +89,64 @@ fn fidelity(b: &dyn Endpoint) -> Fidelity {
     if b.site().is_none() { Fidelity::Full } else { Fidelity::Shared }
 }
 
-/// Creates the tables. If B refuses a name, collation or type, it creates the rest without those, and returns a note.
-fn make(b: &mut dyn Endpoint, tables: &mut [Table], existing: &[Table]) -> Result<Option<String>> {
-    // In MySQL, a failed attempt leaves the tables that it had created by then.
-    let missing = |tables: &[Table], existing: &[Table]| -> Vec<Table> {
-        let is_missing = |table: &&Table| existing.iter().all(|other| other.name != table.name);
-        tables.iter().filter(is_missing).cloned().collect()
-    };
-    let refusal = match b.make(&missing(tables, existing)) {
-        Err(error)
-            if is_refusal(&error)
-                && fidelity(b) == Fidelity::Full
-                && b.engine() != Engine::Sqlite =>
-        {
-            error
+/// Repeats `attempt` without the parts of the tables that B refuses. Returns a note for each.
+fn with_concessions(
+    b: &mut dyn Endpoint,
+    tables: &mut Vec<Table>,
+    existing: &[Table],
+    attempt: impl Fn(&mut dyn Endpoint, &[Table]) -> Result<()>,
+) -> Result<Vec<String>> {
+    let engine = b.engine();
+    let has_choices = fidelity(b) == Fidelity::Full && engine != Engine::Sqlite;
+    let mut notes = Vec::new();
+    let mut outcome = attempt(b, tables);
+    'refusals: while let Err(refusal) = outcome {
+        if has_choices && is_refusal(&refusal) {
+            for concession in Concession::all(tables, existing, engine, refusal.message()) {
+                let mut reduced = tables.clone();
+                let Some(note) = concession.apply(&mut reduced, engine, refusal.message()) else {
+                    continue;
+                };
+                outcome = attempt(b, &reduced);
+                // The same answer shows that this was not the cause.
+                if !outcome.as_ref().is_err_and(|error| error.message() == refusal.message()) {
+                    *tables = reduced;
+                    notes.push(note);
+                    continue 'refusals;
+                }
+            }
         }
-        made => return made.map(|()| None),
-    };
-    // A name that B uses elsewhere is the most likely cause, and the smallest loss.
-    let mut create_with = |change: fn(&mut Table, Engine)| {
-        let existing = b.tables()?;
-        let is_missing = |table: &&mut Table| existing.iter().all(|other| other.name != table.name);
-        tables.iter_mut().filter(is_missing).for_each(|table| change(table, b.engine()));
-        b.make(&missing(tables, &existing))
-    };
-    let lost = match create_with(|table, _| ddl::give_up_names(table)) {
-        Err(error) if is_refusal(&error) => {
-            create_with(|table, to| {
-                ddl::set_fidelity(std::slice::from_mut(table), &[], to, Fidelity::Portable)
-            })?;
-            "names of constraints, user-defined types and rare collations"
-        }
-        made => made.map(|()| "names of constraints")?,
-    };
-    Ok(Some(format!("not carried over: {lost}, because B refused one: {}", refusal.message())))
+        return Err(refusal);
+    }
+    Ok(notes)
 }
 
-fn is_refusal(error: &Error) -> bool {
-    matches!(error.kind(), Kind::Invalid | Kind::Forbidden | Kind::Behind)
+/// Removes the foreign keys that are NOT VALID, unless A's rows all have their parents. Returns a note for each.
+fn without_violated_references(sides: &mut Sides<'_>, tables: &mut [Table]) -> Result<Vec<String>> {
+    let mut notes = Vec::new();
+    for table in tables {
+        for constraint in Constraint::unvalidated(table) {
+            let Column { name, declared, kind, .. } = table.columns[0].clone();
+            let orphans = Plan {
+                table: table.name.clone(),
+                columns: vec![PlannedColumn { name, declared, agreed: kind, is_printed: false }],
+                key: 1,
+                filter: Some(constraint.violation(Engine::Postgres)),
+                ..Plan::without_table()
+            };
+            match count(sides.a, &orphans) {
+                Ok(0) => continue,
+                Err(error) if !is_refusal(&error) => return Err(error),
+                _ => table.foreign_keys.retain(|key| !constraint.is(key)),
+            }
+            notes.push(format!(
+                "{}: not carried over, because A has rows that may violate it: {} NOT VALID",
+                table.name,
+                constraint.add_statement(Engine::Postgres)
+            ));
+        }
+    }
+    Ok(notes)
 }
 
 /// Gives B's enums the labels that A's have gained, without which B would refuse rows.
@@ -192,7 +233,6 @@ pub(crate) fn columns(
     let mut notes: Vec<String> =
         names.iter().map(|name| format!("{verb} the column {}.{name}", b.name)).collect();
     notes.extend(advice);
-    notes.extend(ddl::left_out_of_added_columns(&additions, sides.b.engine(), is_site));
     if !is_site {
         let mut pending = PendingIndex::take_all(&mut additions);
         pending.retain(|pending| pending.covers_any(names));
@@ -204,8 +244,13 @@ pub(crate) fn columns(
     } else {
         // If B had these columns before, a position from that time would leave them empty.
         StateStore::for_sync(sides, options)?.forget_positions(sides.b, pair)?;
-        sides.b.add_columns(&additions)?;
+        let mut all = vec![additions];
+        notes.extend(with_concessions(sides.b, &mut all, &[], |b, all| {
+            b.add_columns(&all[0]).map_err(|error| ddl::refused_table(&all[0].name, error))
+        })?);
+        additions = all.remove(0);
     }
+    notes.extend(ddl::left_out_of_added_columns(&additions, sides.b.engine(), is_site));
     for note in &notes {
         events(Event::Note(note));
     }
@@ -280,6 +325,9 @@ pub(crate) fn detailed(sides: &mut Sides<'_>, tables: Vec<Table>) -> Result<Vec<
     if sides.b.site().is_some() {
         tables.iter_mut().for_each(ddl::widen);
     }
+    for details in tables.iter_mut().flat_map(|table| &mut table.details) {
+        details.refused = (!sides.b.needs_old_forms()).then(Vec::new);
+    }
     Ok(tables)
 }
 
@@ -289,7 +337,7 @@ fn resolve_references(b: &dyn Endpoint, tables: &mut [Table], existing: &[Table]
     let mut notes = Vec::new();
     for at in 0..tables.len() {
         for key in std::mem::take(&mut tables[at].foreign_keys) {
-            if is_kept(b, &key, parent_of(&key, tables, existing)) {
+            if is_kept(b, &tables[at], &key, parent_of(&key, tables, existing)) {
                 tables[at].foreign_keys.push(key);
                 continue;
             }
@@ -304,15 +352,18 @@ fn resolve_references(b: &dyn Endpoint, tables: &mut [Table], existing: &[Table]
     notes
 }
 
-fn is_kept(b: &dyn Endpoint, key: &ForeignKey, parent: Option<&Table>) -> bool {
+fn is_kept(b: &dyn Endpoint, child: &Table, key: &ForeignKey, parent: Option<&Table>) -> bool {
     if b.site().is_some() {
         return parent.is_some_and(|parent| refers_to_key(key, parent));
     }
     // B may know a parent that it does not list, for example in another MySQL database.
     let Some(parent) = parent else { return true };
     match b.engine() {
-        Engine::Sqlite => true,
-        Engine::Postgres => parent.keys().any(|unique| *unique == key.parent_columns),
+        // SQLite would create any other key, and then refuse every write to the table.
+        Engine::Sqlite if ddl::source_engine(child) == Some(Engine::Sqlite) => true,
+        Engine::Sqlite | Engine::Postgres => {
+            parent.keys().any(|unique| *unique == key.parent_columns)
+        }
         Engine::Mysql => key.parent_columns.iter().all(|name| parent.column(name).is_some()),
     }
 }

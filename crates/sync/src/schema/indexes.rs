@@ -1,7 +1,7 @@
 //! Creates plain indexes after the load, which is faster than maintaining them row by row.
 //!
-//! Each index is recorded in the sync's state before its table or column is created, and the record is removed once the
-//! index exists. So the next run completes an interrupted one, and an index that you drop later stays dropped.
+//! Each index is recorded before its table or column is created, and the record is removed once the index exists. So the
+//! next run completes an interrupted one, and an index that you drop later stays dropped.
 
 use serde::{Deserialize, Serialize};
 use syncline_base::codes;
@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::endpoint::ddl::SpecialIndex;
 use crate::endpoint::table::{Index, is_meant};
-use crate::endpoint::{Endpoint, Plan, Table};
+use crate::endpoint::{Endpoint, ForeignKey, Plan, Table};
 
 use crate::event::Event;
 use crate::job::context::WriteContext;
@@ -18,6 +18,9 @@ use crate::options::SyncOptions;
 use crate::pair::Pair;
 use crate::record::keep::{StateStore, parse};
 use crate::sides::Sides;
+
+/// The entries are not below a sync's own prefix, because a load may resume under another address.
+const PREFIX: &str = "index/";
 
 /// An index that B is going to get.
 #[derive(Serialize, Deserialize)]
@@ -32,10 +35,18 @@ pub(crate) struct PendingIndex {
 impl PendingIndex {
     /// Removes the plain indexes from a description, so that the table is created without them.
     pub fn take_all(table: &mut Table) -> Vec<PendingIndex> {
-        let indexes =
-            table.details.as_mut().map(|it| std::mem::take(&mut it.indexes)).unwrap_or_default();
+        PendingIndex::take_unless(table, &[])
+    }
+
+    /// The same, but leaves the indexes that these foreign keys refer to.
+    pub fn take_unless(table: &mut Table, keys: &[ForeignKey]) -> Vec<PendingIndex> {
+        let is_needed = |index: &Index| {
+            let mut keys = keys.iter().filter(|key| key.parent == table.name);
+            keys.any(|key| index.column_names().starts_with(&key.parent_columns))
+        };
+        let indexes = table.details.iter_mut().map(|it| &mut it.indexes);
         indexes
-            .into_iter()
+            .flat_map(|indexes| indexes.extract_if(.., |it| !is_needed(it)))
             .map(|index| PendingIndex { table: table.name.clone(), index, special: None })
             .collect()
     }
@@ -98,6 +109,12 @@ impl PendingIndex {
     }
 }
 
+/// The entry that says that a sync has found nothing left to build. It is read with the sync's other entries, and so
+/// spares each round a request to a gateway.
+fn all_built(store: &StateStore) -> String {
+    format!("{}/indexed", store.prefix)
+}
+
 /// Records the indexes for [`build`]. Returns notes for the user.
 pub(crate) fn postpone(
     sides: &mut Sides<'_>,
@@ -109,12 +126,12 @@ pub(crate) fn postpone(
             |it: &PendingIndex| format!("would create the index {} on {}", it.index.name, it.table);
         return Ok(pending.iter().map(announce).collect());
     }
-    let mut store = StateStore::for_sync(sides, options)?;
     let entry = |pending: &PendingIndex| {
         let text = serde_json::to_string(pending).expect("names and flags can be serialized");
-        (format!("{}{:032x}", store.index_prefix(), xxh3_128(text.as_bytes())), Some(text))
+        (format!("{PREFIX}{:032x}", xxh3_128(text.as_bytes())), Some(text))
     };
-    let entries: Vec<_> = pending.iter().map(entry).collect();
+    let mut store = StateStore::for_sync(sides, options)?;
+    let entries = Vec::from_iter(pending.iter().map(entry).chain([(all_built(&store), None)]));
     store.write(sides.b, &Plan::without_table(), &entries)?;
     Ok(Vec::new())
 }
@@ -130,7 +147,15 @@ pub(crate) fn build(
     if !may_have_any || writing.options.dry_run || b.site().is_some() {
         return Ok(());
     }
-    for (name, text) in writing.keep.entries(b, &writing.keep.index_prefix())? {
+    let mut entries = writing.keep.entries(b, &writing.keep.index_prefix())?;
+    let mark = all_built(&writing.keep);
+    if b.sends_every_row() || writing.keep.entries(b, &mark)?.is_empty() {
+        entries.extend(writing.keep.entries(b, PREFIX)?);
+        if entries.is_empty() && !b.sends_every_row() {
+            writing.keep.write(b, &Plan::without_table(), &[(mark, Some(String::new()))])?;
+        }
+    }
+    for (name, text) in entries {
         let pending: PendingIndex = parse(&text)?;
         let names: Vec<&str> = pairs.iter().map(|pair| &*pair.b.name).collect();
         let Some(pair) = pairs.iter().find(|pair| is_meant(&pending.table, &pair.b.name, &names))

@@ -1,16 +1,20 @@
 //! The start of a round: pairs the tables, and checks that B can store A's rows.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 
+use crate::endpoint::ddl::table_name;
 use crate::endpoint::table::refuse_near_miss;
 use crate::endpoint::{Endpoint, Engine, Table};
 
 use super::bare;
 use super::create;
 use crate::event::{Event, Events};
+use crate::give_way::interrupted;
 use crate::guard::pause::Pauses;
 use crate::guard::unequal_keys;
 use crate::options::SyncOptions;
@@ -22,6 +26,7 @@ use crate::sides::Sides;
 
 /// How often B's schema is extended in a row while a migration keeps extending A's.
 const MAX_EXTENSIONS: usize = 50;
+const DDL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Pairs the tables, creates those that are missing, and refuses or pauses those that could not end equal.
 ///
@@ -31,9 +36,13 @@ pub(crate) fn prepare(
     options: &SyncOptions,
     pauses: &mut Pauses,
     events: &mut Events<'_>,
+    stop: &AtomicBool,
     mut before_create: impl FnMut(&mut dyn Endpoint, &Pairs) -> Result<()>,
 ) -> Result<Pairs> {
     let (mut pairs, mut mismatched) = pair_tables(sides, options, pauses)?;
+    if wait_for_earlier_ddl(sides.b, &pairs, events, stop)? {
+        (pairs, mismatched) = pair_tables(sides, options, pauses)?;
+    }
     let mut warnings =
         central::check(sides.b, &pairs, &mut |table, error| pauses.refuse(table, error))?;
     let is_writing = options.create && !options.dry_run;
@@ -74,6 +83,36 @@ pub(crate) fn prepare(
     warn(warnings, &pairs, pauses, options, events);
     estimate(sides, &pairs, events);
     Ok(pairs)
+}
+
+/// Waits while B is adding a constraint or an index for a sync that has been killed. Returns whether it was.
+fn wait_for_earlier_ddl(
+    b: &mut dyn Endpoint,
+    pairs: &Pairs,
+    events: &mut Events<'_>,
+    stop: &AtomicBool,
+) -> Result<bool> {
+    let mut has_waited = false;
+    loop {
+        let running = b.running_ddl()?;
+        let is_altered = |pair: &&Pair| {
+            let name = table_name(&pair.b.name, b.engine());
+            running.iter().any(|sql| {
+                ["ALTER TABLE", "ON"].iter().any(|it| sql.contains(&format!("{it} {name} ")))
+            })
+        };
+        let Some(pair) = pairs.pairs.iter().find(is_altered) else { return Ok(has_waited) };
+        if !std::mem::replace(&mut has_waited, true) {
+            events(Event::Note(&format!(
+                "waiting for B, which is still altering {} for another run",
+                pair.name()
+            )));
+        }
+        if stop.load(Ordering::Relaxed) {
+            return Err(interrupted());
+        }
+        std::thread::sleep(DDL_POLL_INTERVAL);
+    }
 }
 
 /// The tables, and the columns of tables, that B lacks. Paused tables do not count.

@@ -19,19 +19,21 @@ impl AddedColumn {
     /// All columns of `additions`, for a table in this engine.
     pub fn all(additions: &Table, to: Engine) -> Vec<AddedColumn> {
         let definition = TableDefinition::of(additions);
-        let default_of = |column: &Column| {
-            constant(definition.as_ref()?.column(&column.name)?.default.as_ref()?, column, to)
-        };
+        let is_same_engine = source_engine(additions) == Some(to);
         let added = |column: &Column| {
-            let default = default_of(column);
+            let own = definition.as_ref().and_then(|it| it.column(&column.name));
+            let default = own.and_then(|it| constant(it.default.as_ref()?, column, to));
             AddedColumn {
                 column: Column { not_null: column.not_null && default.is_some(), ..column.clone() },
                 carried: CarriedColumn {
                     default,
                     declared: types::chosen(additions, column, to),
+                    is_invisible: is_same_engine
+                        && !additions.is_refused("INVISIBLE")
+                        && own.is_some_and(|it| it.is_invisible),
                     ..CarriedColumn::default()
                 },
-                is_same_engine: source_engine(additions) == Some(to),
+                is_same_engine,
             }
         };
         additions.columns.iter().map(added).collect()

@@ -23,7 +23,7 @@ const CALLS: &str = "\
     date_trunc decimal else extract floor gen_random_uuid greatest if ifnull in is json_extract \
     json_unquote json_valid json_value jsonb_typeof least left length localtimestamp lower ltrim md5 mod \
     not now nullif numeric octet_length or random replace right round rtrim substr substring then \
-    timestamp timezone to_tsvector trim upper uuid when";
+    timestamp timezone to_tsvector trim upper uuid uuid_extract_timestamp uuid_extract_version uuidv4 uuidv7 when";
 
 /// The words of which SQL's and other engines' type names consist, without digits.
 const STANDARD_WORDS: &str = "BIG BIGINT BINARY BLOB BOOL BOOLEAN BYTEA CHAR CHARACTER CLOB DATE DATETIME DEC DECIMAL \
@@ -59,7 +59,9 @@ pub(crate) fn is_harmless(tokens: &[DdlToken]) -> bool {
 pub(crate) fn own_type(declared: &str, engine: Engine) -> Option<String> {
     const MORE: &str = "\
         varying precision with without time zone unsigned zerofill year month day hour minute second to";
-    let tokens = tokenize(declared, engine)?;
+    let mut tokens = tokenize(declared, engine)?;
+    // MariaDB prints this storage parameter as a part of the type.
+    tokens.retain(|token| !token.is("COMPRESSED"));
     let is_plain = |token: &DdlToken| match token {
         DdlToken::Word(word) => is_one_of(MORE, word),
         DdlToken::Number(_) => true,

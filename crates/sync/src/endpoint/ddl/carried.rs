@@ -3,11 +3,12 @@
 use super::super::table::Fidelity;
 use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::allowlist::{has_lost_its_type, is_harmless};
+use super::concession::generated_column;
 use super::condition::{translated, translated_number};
 use super::defaults::{DefaultOutcome, DefaultValue, default_for};
 use super::definition::is_plain_index;
 use super::tokens::{DdlToken, closing, listed, name, table_name, tokenize, written};
-use super::types::{self, is_harmless_in};
+use super::types::{self, calls_refused, is_harmless_in};
 use super::{ColumnDefinition, ConstraintKind, SpecialIndex, TableDefinition};
 
 /// The parts of a table's definition that its copy gets.
@@ -41,6 +42,11 @@ pub(crate) struct CarriedColumn {
     pub is_numbered: bool,
     /// What it is computed from.
     pub generated: Option<String>,
+    /// Whether that happens when it is read.
+    pub is_virtual: bool,
+    pub is_invisible: bool,
+    /// It is invisible only in A. In the last place, it takes no value of an INSERT without a list of columns.
+    pub(super) goes_last: bool,
     /// MySQL's `ON UPDATE CURRENT_TIMESTAMP`.
     pub is_touched: bool,
     /// The column's type in B, where its kind alone would choose another one.
@@ -48,6 +54,14 @@ pub(crate) struct CarriedColumn {
     /// PostgreSQL's collation.
     pub(crate) collation: Option<String>,
     pub(crate) numbering: Numbering,
+}
+
+impl CarriedColumn {
+    /// The clause of a generated column.
+    pub fn generation(&self) -> Option<String> {
+        let storage = if self.is_virtual { "VIRTUAL" } else { "STORED" };
+        Some(format!(" GENERATED ALWAYS AS ({}) {storage}", self.generated.as_ref()?))
+    }
 }
 
 /// How PostgreSQL numbers a column.
@@ -102,7 +116,8 @@ impl<'t> Carried<'t> {
     /// The columns that the new table has.
     pub fn columns(&self) -> impl Iterator<Item = (&'t Column, &CarriedColumn)> {
         let all = self.table.columns.iter().zip(&self.columns);
-        all.filter(|(column, carried)| !column.generated || carried.generated.is_some())
+        let all = all.filter(|(column, carried)| !column.generated || carried.generated.is_some());
+        all.clone().filter(|(_, it)| !it.goes_last).chain(all.filter(|(_, it)| it.goes_last))
     }
 
     /// Whether the new table has these columns.
@@ -151,11 +166,12 @@ impl<'t> Carried<'t> {
                 self.is_verbatim() && named.is_some_and(|it| it.kind != ConstraintKind::Primary);
             let is_index = self.to == Engine::Postgres
                 && named.is_some_and(|it| it.kind == ConstraintKind::UniqueIndex);
+            let timing = named.filter(|_| self.is_same_engine).map_or("", |it| it.timing);
             match self.kept_name(own) {
                 _ if columns == key && !is_unique => {
                     let naming =
                         if self.to == Engine::Mysql { String::new() } else { self.naming(own) };
-                    clauses.push(format!("{naming}PRIMARY KEY ({list})"));
+                    clauses.push(format!("{naming}PRIMARY KEY ({list}){timing}"));
                 }
                 Some(own) if is_index => {
                     indexes.push(format!(
@@ -163,7 +179,7 @@ impl<'t> Carried<'t> {
                         table_name(&self.table.name, self.to)
                     ));
                 }
-                _ => clauses.push(format!("{}UNIQUE ({list})", self.naming(own))),
+                _ => clauses.push(format!("{}UNIQUE ({list}){timing}", self.naming(own))),
             }
         }
         for index in &self.special_indexes {
@@ -187,7 +203,7 @@ impl<'t> Carried<'t> {
         )
     }
 
-    /// Whether PostgreSQL checks this foreign key only at COMMIT.
+    /// Whether this foreign key is checked only at COMMIT.
     pub(crate) fn is_deferred(&self, key: &ForeignKey) -> bool {
         let reference = self.definition.as_ref().and_then(|it| it.reference(&key.columns));
         self.table.fidelity() != Fidelity::Shared && reference.is_some_and(|it| it.is_deferred)
@@ -215,7 +231,14 @@ impl<'t> Carried<'t> {
         let mut carried = CarriedColumn::default();
         let Some((definition, own)) = definition else { return carried };
         carried.declared = types::chosen(self.table, column, self.to);
-        carried.collation = own.collation.clone().filter(|_| self.is_verbatim());
+        carried.collation =
+            own.collation.clone().filter(|it| self.is_same_engine && self.table.keeps(it));
+        let (table, is_same_engine) = (self.table, self.is_same_engine);
+        let keeps = |feature: &str| is_same_engine && !table.is_refused(feature);
+        // MySQL allows no cascade on a column from which a stored one is computed.
+        carried.is_virtual = own.is_virtual && (keeps("VIRTUAL") || self.to == Engine::Mysql);
+        carried.is_invisible = own.is_invisible && keeps("INVISIBLE");
+        carried.goes_last = own.is_invisible && !carried.is_invisible;
         let keeps_type = self.is_same_engine && carried.declared.is_some();
         if !keeps_type && has_lost_its_type(column, definition.engine, self.to) {
             self.lose_type(column);
@@ -223,6 +246,7 @@ impl<'t> Carried<'t> {
         if let Some(expression) = &own.generated {
             let sql = written(expression, self.to);
             match self.is_same_engine && is_harmless_in(self.table, expression) {
+                _ if table.is_refused(&generated_column(&column.name)) => {}
                 true => carried.generated = Some(sql),
                 false => carried.generated = self.generated_number(column, expression, definition),
             }
@@ -253,11 +277,9 @@ impl<'t> Carried<'t> {
                     && column.declared.starts_with("bigint")
                     && self.to != Engine::Sqlite;
             carried.is_numbered = is_integer && (is_key || self.to == Engine::Postgres);
-            carried.numbering = match self.is_verbatim() {
-                true if own.is_always_numbered => Numbering::Always,
-                true if !own.is_numbered && column.not_null && carried.declared.is_none() => {
-                    Numbering::Serial
-                }
+            carried.numbering = match self.is_same_engine {
+                true if own.is_always_numbered && self.is_verbatim() => Numbering::Always,
+                true if !own.is_numbered => Numbering::Serial,
                 _ => Numbering::ByDefault,
             };
             if !carried.is_numbered {
@@ -288,7 +310,11 @@ impl<'t> Carried<'t> {
             carried.default = Some(DefaultValue::Expression(written(default, self.to)));
             return carried;
         }
-        match default_for(default, column, definition.engine, self.to) {
+        let outcome = match calls_refused(self.table, default) {
+            true => DefaultOutcome::Lost,
+            false => default_for(default, column, definition.engine, self.to),
+        };
+        match outcome {
             DefaultOutcome::Value(value) => carried.default = Some(value),
             DefaultOutcome::Nothing => {}
             DefaultOutcome::Lost => {

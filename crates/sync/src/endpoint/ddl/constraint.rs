@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::super::{Engine, Table};
+use super::super::{Engine, ForeignKey, Table};
 use super::tokens::{name, table_name};
 use super::{ACTIONS, ConstraintKind, TableDefinition, are_same};
 
@@ -33,8 +33,17 @@ impl Constraint {
         let Some(definition) = TableDefinition::of(table) else { return Vec::new() };
         let constraint = |columns: &[String], reference: Option<Referenced>| {
             let named = definition.named(reference.is_some(), columns)?;
+            // A deferrable unique key stays, because `add_statement` would make it an immediate one.
+            let is_restorable = reference.is_some() || named.timing.is_empty();
             let (table, name) = (table.name.clone(), named.name.clone());
-            Some(Constraint { table, name, kind: named.kind, columns: columns.to_vec(), reference })
+            let columns = columns.to_vec();
+            is_restorable.then_some(Constraint {
+                table,
+                name,
+                kind: named.kind,
+                columns,
+                reference,
+            })
         };
         // Of several constraints on the same columns, the names could be mixed up.
         let is_alone = |is_foreign: bool, columns: &[String]| {
@@ -64,13 +73,24 @@ impl Constraint {
         foreign.chain(unique.filter_map(|key| constraint(key, None))).collect()
     }
 
+    /// The foreign keys that PostgreSQL has not checked against the table's older rows.
+    pub fn unvalidated(table: &Table) -> Vec<Constraint> {
+        let Some(definition) = TableDefinition::of(table) else { return Vec::new() };
+        let is_unvalidated = |it: &Constraint| {
+            let declared = it.parent().and(definition.reference(&it.columns));
+            declared.is_some_and(|it| it.is_unvalidated)
+        };
+        Constraint::all_of(table).into_iter().filter(is_unvalidated).collect()
+    }
+
+    pub fn is(&self, key: &ForeignKey) -> bool {
+        key.columns == self.columns && Some(&*key.parent) == self.parent()
+    }
+
     pub fn is_in(&self, table: &Table) -> bool {
         match &self.reference {
             None => table.keys().any(|key| *key == self.columns),
-            Some(to) => table
-                .foreign_keys
-                .iter()
-                .any(|key| key.columns == self.columns && key.parent == to.parent),
+            Some(_) => table.foreign_keys.iter().any(|key| self.is(key)),
         }
     }
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::table::Fidelity;
 use super::super::{Column, Engine, Table, Type};
-use super::tokens::{self, DdlToken, closing, listed};
+use super::tokens::{self, DdlToken, closing, has_words, listed};
 
 /// What [`Table::made_by`] begins with if PostgreSQL's catalogue told it.
 pub const POSTGRES: &str = "/* PostgreSQL */ ";
@@ -38,6 +38,8 @@ pub(super) struct NamedConstraint {
     pub name: String,
     pub kind: ConstraintKind,
     pub columns: Vec<String>,
+    /// PostgreSQL's DEFERRABLE clause, or nothing.
+    pub timing: &'static str,
 }
 
 #[derive(Debug, Default)]
@@ -49,6 +51,10 @@ pub(super) struct ColumnDefinition {
     /// An identity column that takes no value from an INSERT.
     pub is_always_numbered: bool,
     pub generated: Option<Vec<DdlToken>>,
+    /// A generated column that is computed when it is read.
+    pub is_virtual: bool,
+    /// MySQL's `SELECT *`, and its INSERT without a list of columns, pass over it.
+    pub is_invisible: bool,
     /// Only PostgreSQL's.
     pub collation: Option<String>,
     /// Texts may be equal that differ.
@@ -65,6 +71,8 @@ pub(super) struct ReferentialActions {
     pub actions: Vec<String>,
     /// INITIALLY DEFERRED.
     pub is_deferred: bool,
+    /// NOT VALID: older rows may have no parent.
+    pub is_unvalidated: bool,
 }
 
 /// The referential actions that change rows.
@@ -148,6 +156,7 @@ impl TableDefinition {
             name: name.into(),
             kind,
             columns: columns.to_vec(),
+            timing: "",
         }));
     }
 
@@ -179,19 +188,17 @@ impl TableDefinition {
         let mut item = Item { tokens, at: usize::from(is_column) };
         // The name that the next constraint gets.
         let mut name = None;
+        let known_names = self.named.len();
         while let Some(token) = item.next() {
             match token {
                 _ if token.is("CONSTRAINT") => name = item.next().and_then(DdlToken::name),
                 _ if token.is("CHECK") => {
                     let name = name.take().map(String::from);
-                    // Older rows may violate a check that is NOT VALID.
-                    let is_valid =
-                        !matches!(tokens, [.., not, valid] if not.is("NOT") && valid.is("VALID"));
-                    self.checks.extend(
-                        item.inside()
-                            .filter(|_| is_valid)
-                            .map(|condition| Check { name, condition }),
-                    );
+                    let condition = item.inside();
+                    // A's rows may violate such a check.
+                    let holds = ["VALID", "ENFORCED"].iter().all(|it| !item.precedes(&["NOT", it]));
+                    let condition = condition.filter(|_| holds);
+                    self.checks.extend(condition.map(|condition| Check { name, condition }));
                 }
                 _ if token.is("PRIMARY") => {
                     self.key = if is_column { vec![column.name.clone()] } else { item.names() };
@@ -209,15 +216,20 @@ impl TableDefinition {
                 }
                 _ if token.is("FOREIGN") => referring = item.names(),
                 _ if token.is("REFERENCES") => {
-                    let rest = &tokens[item.at..];
-                    let is_deferred =
-                        rest.windows(2).any(|it| it[0].is("INITIALLY") && it[1].is("DEFERRED"));
                     self.references.push(ReferentialActions {
                         columns: referring.clone(),
-                        actions: actions(rest),
-                        is_deferred,
+                        actions: actions(&tokens[item.at..]),
+                        is_deferred: item.precedes(&["INITIALLY", "DEFERRED"]),
+                        is_unvalidated: item.precedes(&["NOT", "VALID"]),
                     });
                     self.add_name(name.take(), ConstraintKind::Foreign, &referring);
+                }
+                _ if token.is("DEFERRABLE") && self.engine == Engine::Postgres => {
+                    let timing = match item.precedes(&["INITIALLY", "DEFERRED"]) {
+                        true => " DEFERRABLE INITIALLY DEFERRED",
+                        false => " DEFERRABLE",
+                    };
+                    self.named[known_names..].iter_mut().for_each(|it| it.timing = timing);
                 }
                 _ if is_column => column.take(token, &mut item, self.engine),
                 _ => {}
@@ -279,6 +291,8 @@ impl ColumnDefinition {
                 self.collation = item.next().and_then(DdlToken::name).map(String::from);
             }
             _ if token.is("AS") && item.follows("ALWAYS") => self.is_always_numbered = true,
+            _ if token.is("VIRTUAL") => self.is_virtual = true,
+            _ if token.is("INVISIBLE") => self.is_invisible = engine == Engine::Mysql,
             _ if token.is("ON") && engine == Engine::Mysql => {
                 self.is_touched |= item.peek().is_some_and(|event| event.is("UPDATE"));
             }
@@ -306,6 +320,11 @@ impl<'t> Item<'t> {
     /// Whether the last word stands behind this one.
     fn follows(&self, word: &str) -> bool {
         self.at >= 2 && self.tokens[self.at - 2].is(word)
+    }
+
+    /// Whether these keywords are yet to come.
+    fn precedes(&self, words: &[&str]) -> bool {
+        has_words(self.tokens.get(self.at..).unwrap_or_default(), words)
     }
 
     /// What stands in the next brackets.
@@ -353,7 +372,7 @@ pub(crate) fn names_of_checks(table: &Table) -> Vec<Option<String>> {
 }
 
 /// The engine that described the table, if the table has its DDL.
-pub(super) fn source_engine(table: &Table) -> Option<Engine> {
+pub(crate) fn source_engine(table: &Table) -> Option<Engine> {
     table.made_by.first().map(|sql| engine_of(sql))
 }
 

@@ -32,14 +32,6 @@ pub(crate) fn set_fidelity(
     }
 }
 
-/// Lets B name the table's constraints.
-pub(crate) fn give_up_names(table: &mut Table) {
-    let names = constraint_names(table);
-    if let Some(details) = &mut table.details {
-        details.taken_names = names;
-    }
-}
-
 pub(super) fn constraint_names(table: &Table) -> Vec<String> {
     let Some(TableDefinition { named, checks, .. }) = TableDefinition::of(table) else {
         return Vec::new();

@@ -15,6 +15,7 @@
 mod added;
 mod allowlist;
 mod carried;
+mod concession;
 mod condition;
 mod constraint;
 mod defaults;
@@ -37,13 +38,14 @@ pub(crate) use allowlist::own_type;
 pub(crate) use allowlist::{is_standard, standard_declaration};
 pub(crate) use carried::Numbering;
 pub(crate) use carried::{Carried, CarriedColumn};
+pub(crate) use concession::{Concession, LENGTHS, is_refusal, refused_table};
 pub(crate) use constraint::Constraint;
 pub(crate) use defaults::DefaultValue;
-use definition::{ACTIONS, Check, ColumnDefinition, TableDefinition, are_same, source_engine};
-pub(crate) use definition::{ConstraintKind, names_of_checks};
+use definition::{ACTIONS, Check, ColumnDefinition, TableDefinition, are_same};
+pub(crate) use definition::{ConstraintKind, names_of_checks, source_engine};
 pub use definition::{MYSQL, POSTGRES};
 pub(crate) use differences::{SchemaDifference, numbering_advice, schema_differences};
-pub(crate) use fidelity::{give_up_names, set_fidelity};
+pub(crate) use fidelity::set_fidelity;
 pub(crate) use names::check_names;
 pub use omissions::left_out;
 pub(crate) use omissions::{left_behind, left_out_for_site, left_out_of_added_columns};
@@ -51,8 +53,13 @@ pub(crate) use references::{parent_of, refers_to_key, resolve_references};
 pub(crate) use special_index::SpecialIndex;
 pub(crate) use structure::{shared_column, structure_of, widen};
 pub(crate) use tokens::{name as quoted_name, table_name};
-pub(crate) use types::{is_text_in_sqlite, label_statements, missing_labels, type_statements};
+pub(crate) use types::{
+    is_text_in_sqlite, label_statements, missing_labels, required_types, type_statements,
+};
 pub(crate) use unconstrained::replace_constraints;
+
+/// Begins the DDL that we send to a server, so that a later run can tell that it is still running.
+pub(crate) const OWN_DDL: &str = "/* syncline DDL */ ";
 
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
 use super::super::{Engine, Table};
+use super::concession::refusal_of;
 
 /// Refuses names of tables and columns that are too long for this engine.
 pub(crate) fn check_names(tables: &[Table], to: Engine) -> Result<()> {
@@ -34,9 +35,7 @@ pub(super) fn is_too_long(name: &str, to: Engine) -> bool {
 
 fn too_long(table: &str, name: &str, to: Engine) -> Error {
     let most = if to == Engine::Postgres { "63 bytes" } else { "64 characters" };
-    let what = format!(
-        "the table {table} cannot be made: {to} has names of {most} at most, and not {name}"
-    );
+    let what = format!("{}{to} has names of {most} at most, and not {name}", refusal_of(table));
     Error::invalid(codes::NAME_TOO_LONG, what)
         .hint("rename it in A, or leave the table out with --exclude")
 }

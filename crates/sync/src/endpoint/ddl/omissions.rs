@@ -6,11 +6,12 @@ use super::super::{Column, Engine, ForeignKey, Table};
 use super::allowlist::has_lost_its_type;
 use super::fidelity::constraint_names;
 use super::structure::{are_stored, is_shareable, shared_column};
-use super::tokens::{DdlToken, tokenize, written};
+use super::tokens::{DdlToken, has_words, tokenize, written};
 use super::{AddedColumn, Carried, ColumnDefinition, TableDefinition, source_engine, types};
 
 /// Clauses that are never translated, by the keywords that identify them.
-const CLAUSES: [&[&str]; 8] = [
+const CLAUSES: [&[&str]; 9] = [
+    &["NOT", "ENFORCED"],
     &["NOT", "VALID"],
     &["ON", "CONFLICT"],
     &["INITIALLY", "DEFERRED"],
@@ -44,10 +45,11 @@ pub fn left_out(tables: &[Table], to: Engine) -> Vec<String> {
 
 /// Whether the copy has a feature that most copies lack. `what` is the feature's description.
 fn is_kept_after_all(what: &str, table: &Table, carried: &Carried<'_>, to: Engine) -> bool {
-    let keeps_deferral = to == Engine::Postgres && table.fidelity() != Fidelity::Shared;
+    let keeps_deferral = to != Engine::Mysql && table.fidelity() != Fidelity::Shared;
     let keeps = |(column, of_it): (&Column, &super::CarriedColumn)| {
         let is_of_it = what.strip_suffix(&column.name).is_some_and(|rest| rest.ends_with(" of "));
         let is_kept = what.starts_with("COLLATE ") && of_it.collation.is_some()
+            || what.starts_with("INVISIBLE ") && of_it.is_invisible
             || what.starts_with("GENERATED ALWAYS ") && carried.is_verbatim();
         is_of_it && is_kept
     };
@@ -62,6 +64,7 @@ fn is_kept_after_all(what: &str, table: &Table, carried: &Carried<'_>, to: Engin
             && carried.columns().all(is_kept)
     };
     what == "INITIALLY DEFERRED" && keeps_deferral
+        || what.starts_with("DEFERRABLE of ") && carried.is_same_engine && table.is_negotiable()
         || carried.columns().any(keeps)
         || table.keys().any(folds_as_before)
 }
@@ -197,6 +200,11 @@ fn of_columns(table: &Table, to: Engine, is_site: bool) -> Vec<String> {
         listed("the automatic numbering of", table, |c| declares(c, |it| it.is_numbered)),
         listed("ON UPDATE CURRENT_TIMESTAMP of", table, |c| declares(c, |it| it.is_touched)),
         listed("the generated column", table, |c| c.generated),
+        listed("INVISIBLE of", table, |c| {
+            let is_kept =
+                added.iter().any(|it| it.column.name == c.name && it.carried.is_invisible);
+            !is_site && !is_kept && declares(c, |it| it.is_invisible)
+        }),
         listed("the type of", table, loses_type),
         listed("COLLATE of", table, |c| {
             !keeps_collations && (c.folds_case || declares(c, |it| it.folds_case))
@@ -228,29 +236,22 @@ fn never_translated(table: &Table) -> Vec<String> {
     let Some(tokens) = tokenize(&table.made_by[0], from) else {
         return vec!["defaults, checks and referential actions, because the table's definition could not be parsed".into()];
     };
-    let has = |words: &[&str]| {
-        let mut windows = tokens.windows(words.len());
-        windows.any(|window| window.iter().zip(words).all(|(token, word)| token.is(word)))
-    };
+    let has = |words: &[&str]| has_words(&tokens, words);
     let clauses = CLAUSES.into_iter().filter(|words| has(words));
     let mut features: Vec<String> = clauses.map(|words| words.join(" ")).collect();
     if from == Engine::Mysql {
-        // MySQL quotes all names, so a single word is a keyword. It writes some clauses inside comments.
-        features.extend(
-            ["COMMENT", "INVISIBLE", "IGNORED", "VIRTUAL"]
-                .into_iter()
-                .filter(|word| has(&[word]))
-                .map(String::from),
-        );
+        // MySQL quotes all names, so a single word is a keyword.
+        let words = ["COMMENT", "IGNORED", "SRID"].into_iter().filter(|word| has(&[word]));
+        features.extend(words.map(String::from));
+        let columns = TableDefinition::of(table).map(|it| it.columns).unwrap_or_default();
+        let invisible = Vec::from_iter(columns.iter().filter(|it| it.is_invisible));
+        features.extend(invisible.iter().map(|it| format!("INVISIBLE of {}", it.name)));
+        if tokens.iter().filter(|it| it.is("INVISIBLE")).count() > invisible.len() {
+            features.push("INVISIBLE of an index".into());
+        }
         features.extend(listed("any character that A prints as ? in the labels of", table, |c| {
             c.declared.contains('?')
         }));
-        if table.made_by[0]
-            .lines()
-            .any(|line| line.starts_with("/*!") && line.contains("PARTITION BY"))
-        {
-            features.push("PARTITION BY".into());
-        }
     }
     features
 }

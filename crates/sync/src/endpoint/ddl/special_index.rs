@@ -52,14 +52,23 @@ impl SpecialIndex {
             return None;
         };
         let parts = parts.strip_suffix(&[DdlToken::Sign(",")]).unwrap_or(parts);
+        let parts = parts.strip_suffix(&[DdlToken::Word("INVISIBLE".into())]).unwrap_or(parts);
+        let list = match parts {
+            [list @ .., with, parser, DdlToken::Name(_)]
+                if with.is("WITH") && parser.is("PARSER") =>
+            {
+                list
+            }
+            _ => parts,
+        };
         let is_plain = |token: &DdlToken| {
             matches!(
                 token,
                 DdlToken::Name(_) | DdlToken::Number(_) | DdlToken::Sign("(" | ")" | ",")
             ) || token.is("DESC")
         };
-        let is_one_list = closing(parts, 0).is_some_and(|end| end + 1 == parts.len());
-        let is_safe = key.is("KEY") && is_one_list && parts.iter().all(is_plain);
+        let is_one_list = closing(list, 0).is_some_and(|end| end + 1 == list.len());
+        let is_safe = key.is("KEY") && is_one_list && list.iter().all(is_plain);
         (to == Engine::Mysql && is_verbatim(table, to) && is_safe).then(|| SpecialIndex {
             name: own.clone(),
             kind: kind.map(String::from),

@@ -94,22 +94,33 @@ pub(crate) fn pieces(sql: &str, engine: Engine) -> impl Iterator<Item = (Piece, 
     })
 }
 
-/// The tokens outside all comments. `None` if the statement has an unknown token.
+/// The tokens, including those in MySQL's versioned comments. `None` if the statement has an unknown token.
 pub(crate) fn tokenize(sql: &str, engine: Engine) -> Option<Vec<DdlToken>> {
     if engine == Engine::Sqlite {
         return tokenize_sqlite(sql);
     }
     let mut tokens = Vec::new();
-    let mut pieces = pieces(sql, engine).map(|(piece, _)| piece);
-    while let Some(piece) = pieces.next() {
+    let mut is_in_code = false;
+    for (piece, _) in pieces(sql, engine) {
         match piece {
             Piece::Token(token) => tokens.push(token),
             Piece::Gap => {}
-            Piece::CodeStart => _ = pieces.find(|piece| *piece == Piece::CodeEnd)?,
-            Piece::CodeEnd | Piece::Unknown => return None,
+            Piece::CodeStart | Piece::CodeEnd => is_in_code = piece == Piece::CodeStart,
+            Piece::Unknown => return None,
         }
     }
-    Some(tokens)
+    (!is_in_code).then_some(tokens)
+}
+
+/// Whether these keywords follow each other somewhere in the tokens.
+pub(super) fn has_words(tokens: &[DdlToken], words: &[&str]) -> bool {
+    let mut windows = tokens.windows(words.len());
+    windows.any(|window| window.iter().zip(words).all(|(token, word)| token.is(word)))
+}
+
+/// The words that precede a bracket.
+pub(super) fn calls(tokens: &[DdlToken]) -> impl Iterator<Item = &str> {
+    tokens.windows(2).filter(|it| it[1] == DdlToken::Sign("(")).filter_map(|it| it[0].name())
 }
 
 fn tokenize_sqlite(sql: &str) -> Option<Vec<DdlToken>> {
@@ -327,7 +338,7 @@ mod tests {
         for (sql, expected) in [
             ("a # b\n-- c\n/* ' */ d --", Some("a d")),
             ("1--2", Some("1 - - 2")),
-            ("a /*!50100 '*/' { */ b /*M!100100 c*/", Some("a b")),
+            ("a /*!50100 '*/' */ b /*M!100100 c*/", Some("a '*/' b c")),
             (r#"'a\'b''c' `d``\` "e""#, Some(r"'a''b''c' `d``\` `e`")),
             ("2024_a.1b = .5 + 1e-5 + 0x61", Some("2024_a.1b = .5 + 1e-5 + 0x61")),
             ("a /*! b", None),

@@ -4,7 +4,7 @@ use super::super::table::{Fidelity, TypeDefinition, UserType};
 use super::super::{Column, Engine, Table, Type};
 use super::allowlist::{is_harmless, own_type};
 use super::definition::{is_unsigned, source_engine};
-use super::tokens::{DdlToken, name, table_name, text, tokenize, written};
+use super::tokens::{DdlToken, calls, name, table_name, text, tokenize, written};
 
 /// The extensions that come with PostgreSQL, and that any owner of a database may create.
 const EXTENSIONS: [&str; 3] = ["citext", "hstore", "ltree"];
@@ -43,34 +43,40 @@ pub(crate) fn is_text_in_sqlite(column: &Column) -> bool {
     column.kind == Type::Decimal { exact: true } && column.size.is_none_or(|size| size > 15)
 }
 
-/// The table's user-defined types that are created in another PostgreSQL.
-fn carried(table: &Table) -> impl Iterator<Item = (&UserType, String)> {
-    let details = table.details.iter().filter(|details| details.fidelity == Fidelity::Full);
-    details.flat_map(|details| &details.types).filter_map(|it| Some((it, create_statement(it)?)))
+/// The user-defined types that the table's copy in another PostgreSQL has.
+fn carried(table: &Table) -> impl Iterator<Item = &UserType> {
+    let is_possible =
+        |it: &&UserType| table.is_negotiable() || create_statement(table, it).is_some();
+    let types = table.details.iter().flat_map(|details| &details.types);
+    types.filter(|it| table.keeps(&it.name)).filter(is_possible)
 }
 
 fn user_type(table: &Table, column: &Column) -> Option<String> {
-    let element = column.declared.trim_end_matches("[]");
-    let (found, _) = carried(table).find(|(it, _)| it.declared == element)?;
-    Some(sql_name(found) + &column.declared[element.len()..])
+    // Only modifiers and an array's brackets may follow the name, as in `geometry(Point,4326)[]`.
+    let suffix = |user_type: &UserType| {
+        let suffix = column.declared.strip_prefix(&user_type.declared)?;
+        let is_modifier = |c: char| c.is_ascii_alphanumeric() || c == ',';
+        let modifiers = suffix.trim_end_matches("[]");
+        let is_plain = modifiers.is_empty()
+            || modifiers.strip_prefix('(')?.strip_suffix(')')?.chars().all(is_modifier);
+        is_plain.then_some(suffix)
+    };
+    carried(table).find_map(|it| Some(sql_name(it) + suffix(it)?))
 }
 
 fn sql_name(user_type: &UserType) -> String {
+    let bare = user_type.name.rsplit('.').next().unwrap_or_default();
+    // B may keep the extension in another schema of its search_path.
+    let is_on_path = !user_type.declared.contains('.') || EXTENSIONS.contains(&bare);
     match user_type.definition {
-        // B may keep the extension in another schema of its search_path.
-        TypeDefinition::Extension => name(extension_name(user_type), Engine::Postgres),
-        TypeDefinition::Enum(_) | TypeDefinition::Domain(..) => {
-            table_name(&user_type.name, Engine::Postgres)
-        }
+        TypeDefinition::Extension if is_on_path => name(bare, Engine::Postgres),
+        _ => table_name(&user_type.name, Engine::Postgres),
     }
 }
 
-fn extension_name(user_type: &UserType) -> &str {
-    user_type.name.rsplit('.').next().unwrap_or_default()
-}
-
-/// `None` if the definition, which comes from another machine, is not safe to run.
-fn create_statement(user_type: &UserType) -> Option<String> {
+/// `None` if B must already have the type, for example because its definition, which comes from another machine, is not
+/// safe to run.
+fn create_statement(table: &Table, user_type: &UserType) -> Option<String> {
     let own = sql_name(user_type);
     match &user_type.definition {
         TypeDefinition::Enum(labels) => {
@@ -85,35 +91,48 @@ fn create_statement(user_type: &UserType) -> Option<String> {
                 .iter()
                 .map(|it| if is_keyword(it) { DdlToken::Sign(",") } else { it.clone() })
                 .collect();
-            let base = own_type(base, Engine::Postgres).filter(|_| is_harmless(&expressions))?;
+            let base = own_type(base, Engine::Postgres)
+                .filter(|_| is_harmless(&expressions) && !calls_refused(table, &expressions))?;
             Some(format!("CREATE DOMAIN {own} AS {base} {}", written(&rest, Engine::Postgres)))
         }
-        TypeDefinition::Extension => EXTENSIONS
-            .contains(&extension_name(user_type))
-            .then(|| format!("CREATE EXTENSION {own}")),
-    }
-}
-
-/// For each user-defined type of these tables: its name, and a statement that creates it unless B has it.
-pub(crate) fn type_statements(tables: &[Table]) -> Vec<(String, String)> {
-    let mut statements = Vec::new();
-    for (user_type, create) in tables.iter().flat_map(carried) {
-        let own = text(&sql_name(user_type), Engine::Postgres);
-        let body = format!("BEGIN IF to_regtype({own}) IS NULL THEN {create}; END IF; END");
-        let name =
-            if user_type.definition == TypeDefinition::Extension { "" } else { &user_type.name };
-        let statement = (name.to_owned(), format!("DO {}", text(&body, Engine::Postgres)));
-        if !statements.contains(&statement) {
-            statements.push(statement);
+        TypeDefinition::Extension => {
+            let is_bundled = EXTENSIONS.iter().any(|it| own == name(it, Engine::Postgres));
+            is_bundled.then(|| format!("CREATE EXTENSION {own}"))
         }
     }
-    statements
 }
 
-/// Like [`is_harmless`], but also allows casts to the table's user-defined types.
+/// The table's types that B must already have.
+pub(crate) fn required_types(table: &Table) -> impl Iterator<Item = &str> {
+    carried(table).filter(|it| create_statement(table, it).is_none()).map(|it| &*it.name)
+}
+
+/// For each user-defined type of the table: the schema that it is created in, if that is not the default one, and a
+/// statement that succeeds if B has the type afterwards.
+pub(crate) fn type_statements(table: &Table) -> impl Iterator<Item = (Option<&str>, String)> {
+    carried(table).map(|user_type| {
+        let create = create_statement(table, user_type);
+        let needs_schema = create.is_some() && user_type.definition != TypeDefinition::Extension;
+        let create = create.unwrap_or_else(|| {
+            let message = format!("type \"{}\" does not exist", user_type.name);
+            format!("RAISE undefined_object USING MESSAGE = {}", text(&message, Engine::Postgres))
+        });
+        let own = text(&sql_name(user_type), Engine::Postgres);
+        let body = format!("BEGIN IF to_regtype({own}) IS NULL THEN {create}; END IF; END");
+        let schema = user_type.name.split_once('.').filter(|_| needs_schema).map(|it| it.0);
+        (schema, format!("DO {}", text(&body, Engine::Postgres)))
+    })
+}
+
+/// Whether an expression calls a function that B has refused.
+pub(super) fn calls_refused(table: &Table, tokens: &[DdlToken]) -> bool {
+    calls(tokens).any(|function| table.is_refused(function))
+}
+
+/// Like [`is_harmless`], but also allows casts to the table's user-defined types, and no function that B has refused.
 pub(super) fn is_harmless_in(table: &Table, tokens: &[DdlToken]) -> bool {
     let casts: Vec<Vec<DdlToken>> = carried(table)
-        .filter_map(|(it, _)| tokenize(&format!("::{}", it.declared), Engine::Postgres))
+        .filter_map(|it| tokenize(&format!("::{}", it.declared), Engine::Postgres))
         .collect();
     let (mut rest, mut without_casts) = (tokens, Vec::new());
     while let [first, after @ ..] = rest {
@@ -125,7 +144,7 @@ pub(super) fn is_harmless_in(table: &Table, tokens: &[DdlToken]) -> bool {
             }
         }
     }
-    is_harmless(&without_casts)
+    is_harmless(&without_casts) && !calls_refused(table, tokens)
 }
 
 /// A's enums that have labels which B's enums of the same name lack.
@@ -146,7 +165,7 @@ pub(crate) fn missing_labels(a: &Table, b: &Table) -> Vec<UserType> {
 /// The statements that give existing enums the labels of the table's, each behind its predecessor.
 pub(crate) fn label_statements(table: &Table) -> Vec<String> {
     let mut statements = Vec::new();
-    for (user_type, _) in carried(table) {
+    for user_type in carried(table) {
         let TypeDefinition::Enum(labels) = &user_type.definition else { continue };
         let mut place = String::new();
         for label in labels.iter().map(|label| text(label, Engine::Postgres)) {

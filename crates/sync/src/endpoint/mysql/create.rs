@@ -9,10 +9,12 @@ use syncline_base::error::Result;
 
 use super::declared::{Declared, Dialect, is_long, list, quoted};
 use super::indexes::{characters_per_column, index_clause};
+use super::row_size::{SizedType, fit};
 use super::session::MysqlSession;
 use crate::endpoint::canon::form::takes_bare_uuid;
 use crate::endpoint::ddl::{
-    AddedColumn, Carried, CarriedColumn, DefaultValue, check_names, own_type,
+    AddedColumn, Carried, CarriedColumn, DefaultValue, LENGTHS, OWN_DDL, check_names, own_type,
+    refused_table,
 };
 use crate::endpoint::order::making;
 use crate::endpoint::{Column, Engine, ForeignKey, Table, Type};
@@ -21,40 +23,36 @@ use crate::endpoint::{Column, Engine, ForeignKey, Table, Type};
 const DEFAULT_KEY_CHARACTERS: u32 = 255;
 /// The name of the lock that concurrent schema changes take. Such names are global, and have at most 64 characters.
 const LOCK: &str = "concat('syncline create ', crc32(DATABASE()))";
-/// A row is limited to 65,535 inline bytes, so wider tables store their texts off the row.
-const MAX_INLINE_COLUMNS: usize = 40;
 
-struct ColumnLayout {
-    /// The characters that it may have as a part of a key; none: it is in no key.
+/// `in_key` are the characters that the column may have as a part of a key. `own` is its table, if that is of another
+/// MySQL or MariaDB.
+fn type_of(
+    column: &Column,
+    carried: &CarriedColumn,
     in_key: Option<u32>,
-    /// Whether short texts lie in the row.
-    in_row: bool,
-    /// Whether another MySQL or MariaDB declares the column.
-    is_own: bool,
-    /// Whether it keeps its type and collation even if some servers lack them.
-    is_verbatim: bool,
-}
-
-fn declared(column: &Column, layout: &ColumnLayout, dialect: Dialect) -> String {
-    let own = if layout.is_own { own(column, layout.is_verbatim, dialect) } else { None };
-    own.unwrap_or_else(|| written(column, layout, dialect))
+    own: Option<&Table>,
+    dialect: Dialect,
+) -> SizedType {
+    let declared = carried.declared.clone().or_else(|| own_declaration(column, own?, dialect));
+    let declared = declared.unwrap_or_else(|| written(column, in_key, dialect));
+    SizedType { declared, is_in_key: in_key.is_some() }
 }
 
 fn definition(
     column: &Column,
     carried: &CarriedColumn,
-    layout: &ColumnLayout,
+    declared: &str,
     dialect: Dialect,
 ) -> String {
-    let declared = carried.declared.clone().unwrap_or_else(|| declared(column, layout, dialect));
     let name = quoted(&column.name);
-    if let Some(expression) = &carried.generated {
-        return format!("{name} {declared} GENERATED ALWAYS AS ({expression}) STORED");
+    let invisible = if carried.is_invisible { " INVISIBLE" } else { "" };
+    if let Some(generation) = carried.generation() {
+        return format!("{name} {declared}{generation}{invisible}");
     }
     let not_null = if column.not_null { " NOT NULL" } else { " NULL" };
     let value = match &carried.default {
         _ if carried.is_numbered => " AUTO_INCREMENT".into(),
-        Some(DefaultValue::Literal(sql)) if sql == "NULL" || !is_long(&declared) => {
+        Some(DefaultValue::Literal(sql)) if sql == "NULL" || !is_long(declared) => {
             format!(" DEFAULT {sql}")
         }
         // Older servers compute no default.
@@ -63,19 +61,19 @@ fn definition(
         }
         _ => String::new(),
     };
-    let touched = match Declared::of(&declared).size {
+    let touched = match Declared::of(declared).size {
         _ if !carried.is_touched => String::new(),
         Some(digits) => format!(" ON UPDATE CURRENT_TIMESTAMP({digits})"),
         None => " ON UPDATE CURRENT_TIMESTAMP".into(),
     };
-    format!("{name} {declared}{not_null}{value}{touched}")
+    format!("{name} {declared}{not_null}{value}{touched}{invisible}")
 }
 
 /// The type that another server declares.
-fn own(column: &Column, is_verbatim: bool, dialect: Dialect) -> Option<String> {
+fn own_declaration(column: &Column, table: &Table, dialect: Dialect) -> Option<String> {
     let parts = Declared::of(&column.declared);
     let head = column.declared.split(" COLLATE ").next()?;
-    let is_known = is_verbatim
+    let is_known = table.keeps(parts.word)
         || parts.is_integer()
         || parts.is_text()
         || parts.holds_bytes()
@@ -84,11 +82,7 @@ fn own(column: &Column, is_verbatim: bool, dialect: Dialect) -> Option<String> {
     let declared = own_type(head, Engine::Mysql).filter(|_| is_known)?;
     Some(match parts.collation {
         Some(collation) if parts.is_text() => {
-            let collation = if is_verbatim && is_name(collation) {
-                collation
-            } else {
-                dialect.collation_like(collation)
-            };
+            let collation = collation_for(collation, table, dialect);
             let charset = collation.split('_').next().unwrap_or_default();
             format!("{declared} CHARACTER SET {charset} COLLATE {collation}")
         }
@@ -96,16 +90,21 @@ fn own(column: &Column, is_verbatim: bool, dialect: Dialect) -> Option<String> {
     })
 }
 
-fn is_name(collation: &str) -> bool {
-    collation.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+fn collation_for<'c>(own: &'c str, table: &Table, dialect: Dialect) -> &'c str {
+    let is_name = own.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    match is_name {
+        true if table.keeps(own) => own,
+        true => dialect.collation_like(own),
+        false => dialect.exact,
+    }
 }
 
-fn written(column: &Column, layout: &ColumnLayout, dialect: Dialect) -> String {
-    let sized = |short: &str, long: &str| match (layout.in_key, column.size) {
+fn written(column: &Column, in_key: Option<u32>, dialect: Dialect) -> String {
+    let sized = |short: &str, long: &str| match (in_key, column.size) {
         (Some(most), size) => {
             format!("{short}({})", size.unwrap_or(DEFAULT_KEY_CHARACTERS).clamp(1, most))
         }
-        (None, Some(size @ 1..=255)) if layout.in_row => format!("{short}({size})"),
+        (None, Some(size @ 1..=255)) => format!("{short}({size})"),
         _ => long.to_owned(),
     };
     let text = || {
@@ -167,23 +166,37 @@ pub(super) fn create_statements(tables: &[Table], dialect: Dialect) -> Result<Ve
     Ok(statements)
 }
 
-/// One statement for each table, for [`run`]. The server commits each statement, so a table must be complete at once:
-/// the run after an interruption creates only the tables that are missing.
-pub(super) fn atomic_statements(tables: &[Table], dialect: Dialect) -> Result<Vec<String>> {
+/// Runs one statement for each table. The server commits each statement, so a table must be complete at once: the run
+/// after an interruption creates only the tables that are missing.
+pub(super) fn make(session: &mut MysqlSession, tables: &[Table], dialect: Dialect) -> Result<()> {
     check_names(tables, Engine::Mysql)?;
     let mut making = making(tables);
     for table in &mut making.tables {
         let later = making.later.iter().filter(|(name, _)| *name == table.name);
         table.foreign_keys.extend(later.map(|(_, key)| key.clone()));
     }
-    Ok(making.tables.iter().map(|table| create_statement(table, dialect)).collect())
+    alone(session, |session| {
+        making.tables.iter().try_for_each(|table| {
+            let made = session.run(&create_statement(table, dialect));
+            made.map_err(|error| refused_table(&table.name, error))
+        })
+    })
+}
+
+pub(super) fn run(session: &mut MysqlSession, statements: &[String]) -> Result<()> {
+    alone(session, |session| {
+        statements.iter().try_for_each(|sql| session.run(&format!("{OWN_DDL}{sql}")))
+    })
 }
 
 /// Runs DDL without foreign key checks, so that a table may refer to one that does not exist yet.
-pub(super) fn run(session: &mut MysqlSession, statements: &[String]) -> Result<()> {
+fn alone(
+    session: &mut MysqlSession,
+    ddl: impl FnOnce(&mut MysqlSession) -> Result<()>,
+) -> Result<()> {
     // The lock only spares concurrent sites a race for each table, and some clusters do not offer GET_LOCK.
     let _ = session.run(&format!("DO GET_LOCK({LOCK}, 30)"));
-    let done = session.unchecked(|session| statements.iter().try_for_each(|sql| session.run(sql)));
+    let done = session.unchecked(ddl);
     let _ = session.run(&format!("DO RELEASE_LOCK({LOCK})"));
     done
 }
@@ -212,27 +225,27 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
         .collect();
     let own_keys = || std::iter::once(key).chain(unique.iter().map(|key| &key[..]));
     let keys = || own_keys().chain(foreign.iter().map(|key| &key.columns[..]));
-    let in_row = carried.columns().count() <= MAX_INLINE_COLUMNS;
-    let layout = |column: &Column| {
+    let own = carried.is_same_engine.then_some(table);
+    let type_of = |(column, of_it): (&Column, _)| {
         let of_keys = keys().filter(|key| key.contains(&column.name));
-        let in_key = of_keys.map(|key| longest_in_key(table, key)).min();
-        ColumnLayout {
-            in_key,
-            in_row,
-            is_own: carried.is_same_engine,
-            is_verbatim: carried.is_verbatim(),
-        }
+        type_of(column, of_it, of_keys.map(|key| longest_in_key(table, key)).min(), own, dialect)
     };
-    let columns = carried.columns();
-    let mut parts: Vec<String> = columns
-        .map(|(column, of_it)| definition(column, of_it, &layout(column), dialect))
+    let mut types = Vec::from_iter(carried.columns().map(type_of));
+    // What another server holds is likely to fit, even where our estimate says otherwise.
+    if own.is_none() || table.is_refused(LENGTHS) {
+        fit(&mut types, &[]);
+    }
+    let columns = || carried.columns().zip(types.iter().map(|it| &*it.declared));
+    let mut parts: Vec<String> = columns()
+        .map(|((column, of_it), declared)| definition(column, of_it, declared, dialect))
         .collect();
     parts.extend(carried.constraints().0);
-    let type_of = |column: &Column| declared(column, &layout(column), dialect);
-    parts.extend(table.indexes().iter().map(|index| index_clause(table, index, type_of)));
-
+    let declared =
+        |column: &Column| columns().find(|(it, _)| it.0 == column).map_or("", |it| it.1).to_owned();
+    parts.extend(table.indexes().iter().map(|index| index_clause(table, index, declared)));
     parts.extend(foreign.iter().map(|key| reference(key, &carried)));
-    let collation = carried.table_collation().filter(|it| is_name(it)).unwrap_or(dialect.exact);
+    let collation =
+        carried.table_collation().map_or(dialect.exact, |it| collation_for(it, table, dialect));
     let charset = collation.split('_').next().unwrap_or_default();
     let collation = format!("DEFAULT CHARACTER SET {charset} COLLATE {collation}");
     format!(
@@ -243,23 +256,35 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
 }
 
 pub(super) fn add_column_statement(table: &str, column: &Column, dialect: Dialect) -> String {
-    let layout = ColumnLayout { in_key: None, in_row: true, is_own: false, is_verbatim: false };
-    let definition = definition(column, &CarriedColumn::default(), &layout, dialect);
+    let carried = CarriedColumn::default();
+    let declared = type_of(column, &carried, None, None, dialect).declared;
+    let definition = definition(column, &carried, &declared, dialect);
     format!("ALTER TABLE {} ADD COLUMN {definition}", quoted(table))
 }
 
-pub(super) fn add_columns_statement(additions: &Table, dialect: Dialect) -> Result<String> {
+/// `existing` is B's table.
+pub(super) fn add_columns_statement(
+    additions: &Table,
+    existing: Option<&Table>,
+    dialect: Dialect,
+) -> Result<String> {
     check_names(std::slice::from_ref(additions), Engine::Mysql)?;
-    let clause = |added: AddedColumn| {
-        let layout = ColumnLayout {
-            in_key: None,
-            in_row: true,
-            is_own: added.is_same_engine,
-            is_verbatim: false,
+    let added = AddedColumn::all(additions, Engine::Mysql);
+    let portable = Table { details: None, ..additions.clone() };
+    let source = if additions.is_negotiable() { additions } else { &portable };
+    let own = added.iter().any(|it| it.is_same_engine).then_some(source);
+    let mut types =
+        Vec::from_iter(added.iter().map(|it| type_of(&it.column, &it.carried, None, own, dialect)));
+    if let Some(table) = existing.filter(|_| own.is_none() || additions.is_refused(LENGTHS)) {
+        let sized = |it: &Column| SizedType {
+            declared: it.declared.clone(),
+            is_in_key: table.key.contains(&it.name),
         };
-        format!("ADD COLUMN {}", definition(&added.column, &added.carried, &layout, dialect))
+        fit(&mut types, &Vec::from_iter(table.columns.iter().map(sized)));
+    }
+    let clause = |(it, sized): (&AddedColumn, &SizedType)| {
+        format!("ADD COLUMN {}", definition(&it.column, &it.carried, &sized.declared, dialect))
     };
-    let clauses: Vec<String> =
-        AddedColumn::all(additions, Engine::Mysql).into_iter().map(clause).collect();
+    let clauses = Vec::from_iter(added.iter().zip(&types).map(clause));
     Ok(format!("ALTER TABLE {} {}", quoted(&additions.name), clauses.join(", ")))
 }

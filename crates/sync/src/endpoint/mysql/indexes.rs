@@ -6,6 +6,7 @@ use syncline_base::error::{Error, Result};
 use super::catalogue;
 use super::declared::{Declared, is_long, quoted};
 use super::session::MysqlSession;
+use crate::endpoint::ddl::OWN_DDL;
 use crate::endpoint::table::{Index, IndexColumn, TableDetails};
 use crate::endpoint::{Column, Table, Type};
 
@@ -64,7 +65,7 @@ pub(super) fn add(session: &mut MysqlSession, table: &str, index: &Index) -> Res
             .hint("run the same command again"));
     };
     let clause = index_clause(&table, index, |column| column.declared.clone());
-    session.run(&format!("ALTER TABLE {} ADD {clause}", quoted(&table.name)))
+    session.run(&format!("{OWN_DDL}ALTER TABLE {} ADD {clause}", quoted(&table.name)))
 }
 
 /// The INDEX clause of CREATE TABLE or ALTER TABLE. Of a column that is too long for an index, it covers a prefix.

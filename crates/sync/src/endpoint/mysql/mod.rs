@@ -36,6 +36,7 @@ mod read;
 mod references;
 mod registry;
 mod reinsert;
+mod row_size;
 mod session;
 mod settings;
 mod site;
@@ -58,6 +59,7 @@ use self::session::MysqlSession;
 use self::swaps::TablesAtStart;
 use super::chunk::{Chunk, Range};
 use super::counter::Counter;
+use super::ddl::OWN_DDL;
 use super::digests::Leaves;
 use super::registry::{RegistryReply, RegistryRequest};
 use super::site::{Central, SchemaCache, refuse_unscoped};
@@ -270,11 +272,21 @@ impl Endpoint for MysqlEndpoint {
     }
 
     fn make(&mut self, tables: &[Table]) -> Result<()> {
-        self.create(&create::atomic_statements(tables, self.dialect())?)
+        self.end()?;
+        let dialect = self.dialect();
+        create::make(&mut self.session, tables, dialect)
+    }
+
+    fn running_ddl(&mut self) -> Result<Vec<String>> {
+        let sql = format!(
+            "SELECT info FROM information_schema.processlist WHERE db = DATABASE() AND info LIKE '{OWN_DDL}%'"
+        );
+        Ok(catalogue::fields(&self.session.texts(&sql, &[])?, 0))
     }
 
     fn add_columns(&mut self, additions: &Table) -> Result<()> {
-        self.create(&[create::add_columns_statement(additions, self.dialect())?])
+        let existing = self.tables()?.into_iter().find(|table| table.name == additions.name);
+        self.create(&[create::add_columns_statement(additions, existing.as_ref(), self.dialect())?])
     }
 
     fn add_index(&mut self, table: &str, index: &Index) -> Result<()> {

@@ -6,17 +6,18 @@
 //!
 //! Left out: what [`ddl`](crate::endpoint::ddl) cannot carry.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
+use std::error::Error as StdError;
 
 use syncline_base::change::quoted;
-use syncline_base::codes;
-use syncline_base::error::{Error, Result};
+use syncline_base::error::Result;
 
 use super::locks::{LOCK_TIMEOUT, WRITE_RETRY_LIMIT, retry_while_locked};
+use super::order_index;
 use super::session::{SyncSession, quote};
 use crate::endpoint::ddl::{
-    AddedColumn, Carried, CarriedColumn, DefaultValue, Numbering, check_names, label_statements,
-    own_type, type_statements,
+    AddedColumn, Carried, CarriedColumn, DefaultValue, Numbering, OWN_DDL, check_names,
+    label_statements, own_type, refused_table, table_name, type_statements,
 };
 use crate::endpoint::order::making;
 use crate::endpoint::table::{Fidelity, list};
@@ -72,37 +73,40 @@ struct ColumnOptions<'c> {
     carried: &'c CarriedColumn,
 }
 
-/// A `numeric` cannot be an identity column. It begins as `bigserial`, which gives it a sequence with an unused name.
-fn begins_as_serial(column: &Column, carried: &CarriedColumn) -> bool {
-    carried.is_numbered && column.kind != Type::Integer
+/// The column's type in B. `own` is the type as another PostgreSQL declares it.
+fn type_of(column: &Column, carried: &CarriedColumn, own: Option<String>) -> String {
+    carried.declared.clone().or(own).unwrap_or_else(|| declared(column))
+}
+
+/// The type that gives a column a sequence with an unused name, if it is no identity column. A `numeric` or a domain
+/// cannot be one. It begins as `bigserial`, and gets its type afterwards.
+fn serial(column: &Column, carried: &CarriedColumn, declared: &str) -> Option<&'static str> {
+    let is_identity = carried.numbering != Numbering::Serial && column.kind == Type::Integer;
+    (carried.is_numbered && !is_identity).then_some(match declared {
+        "smallint" => "smallserial",
+        "integer" => "serial",
+        _ => "bigserial",
+    })
 }
 
 fn definition(column: &Column, options: ColumnOptions<'_>) -> String {
-    if begins_as_serial(column, options.carried) {
-        return format!("{} bigserial", quoted(&column.name));
-    }
     let is_text = match &options.own {
         Some(own) => {
             ["text", "character"].iter().any(|word| own.starts_with(word)) && !own.ends_with(']')
         }
         None => matches!(column.kind, Type::Text { .. } | Type::Stored),
     };
-    let CarriedColumn { default, is_numbered, generated, collation, numbering, .. } =
-        options.carried;
-    let declared =
-        options.carried.declared.clone().or(options.own).unwrap_or_else(|| declared(column));
-    let serial = [("smallint", "smallserial"), ("integer", "serial"), ("bigint", "bigserial")]
-        .into_iter()
-        .find(|(of, _)| *of == declared);
-    if let Some((_, serial)) = serial.filter(|_| *is_numbered && *numbering == Numbering::Serial) {
+    let CarriedColumn { default, is_numbered, collation, numbering, .. } = options.carried;
+    let declared = type_of(column, options.carried, options.own);
+    if let Some(serial) = serial(column, options.carried, &declared) {
         return format!("{} {serial}", quoted(&column.name));
     }
     let collation = collation.as_deref().or((options.is_bytewise && is_text).then_some("C"));
     let collate = collation.map_or(String::new(), |name| format!(" COLLATE {}", quoted(name)));
     let not_null = if column.not_null { " NOT NULL" } else { "" };
 
-    let value = match (generated, default) {
-        (Some(expression), _) => format!(" GENERATED ALWAYS AS ({expression}) STORED"),
+    let value = match (options.carried.generation(), default) {
+        (Some(clause), _) => clause,
         _ if *is_numbered && *numbering == Numbering::Always => {
             " GENERATED ALWAYS AS IDENTITY".into()
         }
@@ -113,14 +117,6 @@ fn definition(column: &Column, options: ColumnOptions<'_>) -> String {
         (None, None) => String::new(),
     };
     format!("{} {declared}{collate}{not_null}{value}", quoted(&column.name))
-}
-
-/// A table's name with its schema, if it has one.
-fn table_name(name: &str) -> String {
-    match name.split_once('.') {
-        Some((schema, table)) => format!("{}.{}", quoted(schema), quoted(table)),
-        None => quoted(name),
-    }
 }
 
 /// Creates a schema only if it is missing, so that using an existing one needs no CREATE privilege.
@@ -145,7 +141,7 @@ fn reference(key: &ForeignKey, carried: &Carried<'_>) -> String {
         true => String::new(),
         false => format!(" ({})", list(&key.parent_columns)),
     };
-    let (columns, parent) = (list(&key.columns), table_name(&key.parent));
+    let (columns, parent) = (list(&key.columns), table_name(&key.parent, Engine::Postgres));
     let actions = carried.actions(key);
     let naming = carried.reference_naming(key);
     let timing = if carried.is_deferred(key) { " INITIALLY DEFERRED" } else { "" };
@@ -154,31 +150,65 @@ fn reference(key: &ForeignKey, carried: &Carried<'_>) -> String {
     )
 }
 
-/// What the tables need before they can be created.
-fn schemas_and_types(tables: &[Table]) -> Vec<String> {
-    let (types, of_types): (Vec<String>, Vec<String>) = type_statements(tables).into_iter().unzip();
-    let names = tables.iter().map(|table| &table.name).chain(&types);
-    let schemas: BTreeSet<&str> = names.filter_map(|name| Some(name.split_once('.')?.0)).collect();
-    schemas.into_iter().map(schema_statement).chain(of_types).collect()
+/// What a table needs before it can be created.
+fn schemas_and_types(table: &Table) -> Vec<String> {
+    let (of_types, types): (Vec<Option<&str>>, Vec<String>) = type_statements(table).unzip();
+    let schemas = of_types.into_iter().chain([table.name.split_once('.').map(|it| it.0)]);
+    schemas.flatten().map(schema_statement).chain(types).collect()
 }
 
-/// The statements that make tables like these: schemas, parents first, and what closes a cycle in the end.
-pub(super) fn create_statements(tables: &[Table]) -> Result<Vec<String>> {
+/// The statements that make tables like these, each with its table: parents first, and what closes a cycle in the end.
+pub(super) fn create_statements(tables: &[Table]) -> Result<Vec<(String, String)>> {
     check_names(tables, Engine::Postgres)?;
     let making = making(tables);
-    let mut statements = schemas_and_types(tables);
-    statements.extend(making.tables.iter().flat_map(table_statements));
-    for (name, key) in &making.later {
-        let table = tables.iter().find(|table| table.name == *name);
-        let reference = table.map(|table| reference(key, &Carried::of(table, Engine::Postgres)));
-        statements.extend(reference.map(|r| format!("ALTER TABLE {} ADD {r}", table_name(name))));
+    let (mut statements, mut known) = (Vec::new(), HashSet::new());
+    for table in &making.tables {
+        let mut own = schemas_and_types(table);
+        own.retain(|sql| known.insert(sql.clone()));
+        own.extend(table_statements(table));
+        statements.extend(own.into_iter().map(|sql| (table.name.clone(), sql)));
     }
     for table in tables {
-        statements.extend(
-            table.indexes().iter().map(|index| index.statement(&table.name, Engine::Postgres)),
-        );
+        let name = table_name(&table.name, Engine::Postgres);
+        let later = making.later.iter().filter(|(name, _)| *name == table.name);
+        let references = later.map(|(_, key)| {
+            format!(
+                "ALTER TABLE {name} ADD {}",
+                reference(key, &Carried::of(table, Engine::Postgres))
+            )
+        });
+        let indexes = table.indexes().iter().map(|it| it.statement(&table.name, Engine::Postgres));
+        statements.extend(references.chain(indexes).map(|sql| (table.name.clone(), sql)));
     }
     Ok(statements)
+}
+
+/// Creates the tables in one request, from which the server tells us the table of a statement that it refuses.
+pub(super) fn make(session: &mut SyncSession, tables: &[Table]) -> Result<()> {
+    let mut statements = create_statements(tables)?;
+    for table in tables.iter().filter(|table| table.fidelity() != Fidelity::Shared) {
+        let mut key = table.key.iter().filter_map(|name| table.column(name));
+        if key.any(|it| matches!(it.kind, Type::Text { .. } | Type::Stored)) {
+            statements
+                .push((table.name.clone(), order_index::create_statement(&table.name, &table.key)));
+        }
+    }
+    let step = |(table, sql): &(String, String)| {
+        format!("made := {}; EXECUTE {};\n", quote(table), quote(sql))
+    };
+    let body = format!(
+        "DECLARE made text; BEGIN {} EXCEPTION WHEN OTHERS THEN \
+         RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, TABLE = made; END",
+        String::from_iter(statements.iter().map(step))
+    );
+    run(session, &[format!("DO {}", quote(&body))]).map_err(|error| {
+        let cause =
+            StdError::source(&error).and_then(|it| it.downcast_ref::<tokio_postgres::Error>());
+        match cause.and_then(|it| Some(it.as_db_error()?.table()?.to_owned())) {
+            Some(table) => refused_table(&table, error),
+            None => error,
+        }
+    })
 }
 
 /// Precedes DDL, whose names have no schema. By default, they would mean a temporary table that another client has left on
@@ -199,48 +229,31 @@ pub(super) fn run(session: &mut SyncSession, statements: &[String]) -> Result<()
     });
     // Concurrent sites take turns. They may wait long for that, because they hold no table lock yet.
     let sql = format!(
-        "SET LOCAL lock_timeout = '60s'; SELECT pg_advisory_xact_lock(hashtext('syncline create')); \
+        "{OWN_DDL}SET LOCAL lock_timeout = '60s'; SELECT pg_advisory_xact_lock(hashtext('syncline create')); \
          SET LOCAL lock_timeout = {}; {own_schema} {TEMPORARY_TABLES_LAST}; {}",
         LOCK_TIMEOUT.as_millis(),
         statements.join(";\n")
     );
-    retry_while_locked(WRITE_RETRY_LIMIT, || session.long_batch(&sql)).map_err(explained)
-}
-
-/// Adds a hint to an error of these statements.
-fn explained(error: Error) -> Error {
-    match error.code() {
-        codes::ENDPOINT_STATEMENT => Error::invalid(
-            codes::ENDPOINT_STATEMENT,
-            error.message().to_owned(),
-        )
-        .hint(
-            "nothing was created; if a table refers to one that is missing and not selected, \
-                select that one too, or create the tables yourself",
-        )
-        .source(error),
-        _ => error,
-    }
+    retry_while_locked(WRITE_RETRY_LIMIT, || session.long_batch(&sql))
 }
 
 fn table_statements(table: &Table) -> Vec<String> {
     let carried = Carried::of(table, Engine::Postgres);
     let (key, unique) = carried.keys();
+    let own = |column: &Column| {
+        own_type(&column.declared, Engine::Postgres).filter(|_| carried.is_same_engine)
+    };
     let definition = |(column, of_it): (&Column, _)| {
         // In a table without a key, an index finds a site's rows.
         let mut leading = table.indexes().iter().filter_map(|index| index.columns.first());
         let in_key = key.contains(&column.name)
             || unique.iter().any(|key| key.contains(&column.name))
             || key.is_empty() && leading.any(|first| first.name == column.name);
-        let own = match carried.is_same_engine {
-            true => own_type(&column.declared, Engine::Postgres),
-            false => None,
-        };
         definition(
             column,
             ColumnOptions {
                 is_bytewise: in_key && table.fidelity() == Fidelity::Shared,
-                own,
+                own: own(column),
                 carried: of_it,
             },
         )
@@ -250,18 +263,23 @@ fn table_statements(table: &Table) -> Vec<String> {
     parts.extend(constraints);
     let foreign = table.foreign_keys.iter().filter(|key| carried.has_all(&key.columns));
     let references = foreign.map(|key| reference(key, &carried));
-    let serials = carried.columns().filter(|(column, of_it)| begins_as_serial(column, of_it));
-    let mut changes: Vec<String> = serials
-        .map(|(column, _)| {
-            format!("ALTER COLUMN {} TYPE {}", quoted(&column.name), declared(column))
-        })
-        .collect();
+    let mut changes = Vec::new();
+    for (column, of_it) in carried.columns() {
+        let (name, declared) = (quoted(&column.name), type_of(column, of_it, own(column)));
+        let Some(serial) = serial(column, of_it, &declared) else { continue };
+        if serial == "bigserial" && declared != "bigint" {
+            changes.push(format!("ALTER COLUMN {name} TYPE {declared}"));
+        }
+        if !column.not_null && !key.contains(&column.name) {
+            changes.push(format!("ALTER COLUMN {name} DROP NOT NULL"));
+        }
+    }
     // A reference to the table itself needs the final type, and perhaps a unique index.
     match changes.is_empty() && unique_indexes.is_empty() {
         true => parts.extend(references),
         false => changes.extend(references.map(|reference| format!("ADD {reference}"))),
     }
-    let name = table_name(&table.name);
+    let name = table_name(&table.name, Engine::Postgres);
     let mut statements = vec![format!("CREATE TABLE {name} (\n  {}\n)", parts.join(",\n  "))];
     statements.extend(unique_indexes);
     statements.extend(changes.iter().map(|change| format!("ALTER TABLE {name} {change}")));
@@ -271,7 +289,11 @@ fn table_statements(table: &Table) -> Vec<String> {
 pub(super) fn add_column_statement(table: &str, column: &Column) -> String {
     let options =
         ColumnOptions { is_bytewise: false, own: None, carried: &CarriedColumn::default() };
-    format!("ALTER TABLE {} ADD COLUMN {}", table_name(table), definition(column, options))
+    format!(
+        "ALTER TABLE {} ADD COLUMN {}",
+        table_name(table, Engine::Postgres),
+        definition(column, options)
+    )
 }
 
 /// Without columns, this adds the labels that B's enums lack.
@@ -288,7 +310,11 @@ pub(super) fn add_columns_statements(additions: &Table) -> Result<Vec<String>> {
     };
     let clauses: Vec<String> =
         AddedColumn::all(additions, Engine::Postgres).into_iter().map(clause).collect();
-    let mut statements = schemas_and_types(std::slice::from_ref(additions));
-    statements.push(format!("ALTER TABLE {} {}", table_name(&additions.name), clauses.join(", ")));
+    let mut statements = schemas_and_types(additions);
+    statements.push(format!(
+        "ALTER TABLE {} {}",
+        table_name(&additions.name, Engine::Postgres),
+        clauses.join(", ")
+    ));
     Ok(statements)
 }

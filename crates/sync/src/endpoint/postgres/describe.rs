@@ -22,13 +22,14 @@ use super::order_index::{IS_BYTEWISE, ORDER_INDEX};
 use super::relation::{ColumnStorage, IncomingKey, Relation};
 use super::sequences;
 use super::session::{SyncSession, quote};
-use crate::endpoint::table::OldForm;
+use crate::endpoint::table::{OldForm, TableDetails};
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table};
 
 /// A table's display name, and its name in SQL.
 pub(super) const NAME: &str = "CASE WHEN n.nspname = current_schema() THEN c.relname::text \
                     ELSE n.nspname || '.' || c.relname END";
 const SQL: &str = "format('%I.%I', n.nspname, c.relname)";
+const IS_OF_EXTENSION: &str = "EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e')";
 
 /// The column that a node adds to a table without a key. It is in no copy of the table.
 const ROWID: &str = "_syncline_rowid";
@@ -82,7 +83,7 @@ fn tables(session: &mut SyncSession, name: Option<&str>) -> Result<Vec<Relation>
             size.tuples, size.bytes, \
             ARRAY(SELECT r.rulename::text FROM pg_rewrite r WHERE r.ev_class = c.oid \
                 AND r.ev_type <> '1' AND r.ev_enabled IN ('O', 'A') ORDER BY 1), \
-            {MAY_LOCK}, has_table_privilege(c.oid, 'INSERT, UPDATE, DELETE') \
+            {MAY_LOCK}, has_table_privilege(c.oid, 'INSERT, UPDATE, DELETE'), {IS_OF_EXTENSION} AS is_of_extension \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          LEFT JOIN (SELECT coalesce(pg_partition_root(oid)::oid, oid) AS root, sum(reltuples::int8)::int8 AS tuples, \
                 nullif(sum(relpages), 0) * current_setting('block_size')::int8 AS bytes \
@@ -102,8 +103,7 @@ pub(super) fn skipped(session: &mut SyncSession) -> Result<Vec<Skipped>> {
          WHERE NOT c.relispartition AND n.nspname !~ '^pg_' \
             AND n.nspname <> 'information_schema' AND c.relname !~ '^_syncline_' \
             AND (c.relkind IN ('r', 'p') AND NOT has_schema_privilege(n.oid, 'USAGE') \
-            OR c.relkind IN ('v', 'm', 'f') AND NOT EXISTS (SELECT 1 FROM pg_depend d \
-                WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')) ORDER BY 1"
+            OR c.relkind IN ('v', 'm', 'f') AND NOT {IS_OF_EXTENSION}) ORDER BY 1"
     );
     let kind = |kind: &str| match kind {
         "v" => SkippedKind::View,
@@ -120,6 +120,7 @@ fn relation(row: &Row) -> Result<Relation> {
     let (columns, key, unique, foreign_keys, triggers) = Default::default();
     let (rows, bytes) = (number(4), number(5));
     let name = row.get(1);
+    let is_of_extension: bool = row.get("is_of_extension");
     Ok(Relation {
         table: Table {
             name,
@@ -131,7 +132,8 @@ fn relation(row: &Row) -> Result<Relation> {
             rows,
             bytes,
             made_by: Vec::new(),
-            details: None,
+            details: is_of_extension
+                .then(|| TableDetails { is_of_extension, ..Default::default() }),
         },
         oid: oid(row, 0),
         sql: row.get(2),
@@ -143,7 +145,7 @@ fn relation(row: &Row) -> Result<Relation> {
         may_write: unless_dropped(row, 8)?,
         lockable_parents: Vec::new(),
         lockable_children: Vec::new(),
-        partition_keys: Vec::new(),
+        uncopied_keys: Vec::new(),
         snapshot_condition: None,
     })
 }
@@ -159,13 +161,17 @@ const DOMAINS: &str = "WITH RECURSIVE d(oid, base, typmod, not_null) AS ( \
 const CAST_MAY_DIFFER: &str = "b.typname NOT IN ('name', 'char', 'cidr', 'citext') AND EXISTS (SELECT FROM pg_cast \
     WHERE castsource = b.oid AND casttarget = 'text'::regtype AND castmethod <> 'i')";
 
+/// SQL for whether no row has NULL in the column `a`. From PostgreSQL 18 on, NOT NULL can be NOT VALID.
+const IS_NOT_NULL: &str = "a.attnotnull AND NOT EXISTS (SELECT FROM pg_constraint \
+    WHERE conrelid = a.attrelid AND contype = 'n' AND NOT convalidated AND conkey[1] = a.attnum)";
+
 fn columns(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
     let sql = format!(
         "{DOMAINS} SELECT a.attrelid, a.attname::text, format_type(a.atttypid, a.atttypmod), \
             format_type(a.atttypid, -1), \
             CASE WHEN b.typnamespace = 'pg_catalog'::regnamespace OR b.typname = 'citext' \
                 THEN b.typname::text ELSE '' END, \
-            coalesce(d.typmod, a.atttypmod), a.attnotnull OR coalesce(d.not_null, false), \
+            coalesce(d.typmod, a.atttypmod), {IS_NOT_NULL} OR coalesce(d.not_null, false), \
             a.attgenerated <> '', a.attidentity = 'a', coalesce(NOT l.collisdeterministic, false), \
             coalesce({IS_BYTEWISE}, false), \
             sequences.settable, \
@@ -278,7 +284,8 @@ fn keys(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
     Ok(())
 }
 
-/// A key on a partition, or to a partition, counts for the partitioned table. Keys between whole tables come first.
+/// A key on a partition, or to a partition, counts for the partitioned table. Keys between whole tables come first. A key
+/// that is NOT ENFORCED does not count. The catalogue has that, and periods, from PostgreSQL 18 on.
 fn foreign_keys_sql(oids: &str) -> String {
     let names = |table: &str, numbers: &str| {
         format!(
@@ -293,10 +300,12 @@ fn foreign_keys_sql(oids: &str) -> String {
             (SELECT {SQL} {class} = f.confrelid AND c.relispartition) AS parent_partition, \
             (SELECT {SQL} {class} = f.confrelid AND {MAY_LOCK}) AS lockable_parent, \
             (SELECT {SQL} {class} = f.conrelid AND {MAY_LOCK}) AS lockable_child, \
-            child <> f.conrelid OR parent <> f.confrelid AS of_partition \
+            child <> f.conrelid OR parent <> f.confrelid AS of_partition, \
+            to_jsonb(f) @> '{{\"conperiod\": true}}' AS has_period \
          FROM pg_constraint f, LATERAL (SELECT coalesce(pg_partition_root(f.conrelid)::oid, f.conrelid) AS child, \
             coalesce(pg_partition_root(f.confrelid)::oid, f.confrelid) AS parent) roots \
          WHERE f.contype = 'f' AND f.conparentid = 0 AND (child IN ({oids}) OR parent IN ({oids})) \
+            AND NOT to_jsonb(f) @> '{{\"conenforced\": false}}' \
          ORDER BY of_partition, f.conrelid, f.conname",
         names("conrelid", "conkey"),
         names("confrelid", "confkey"),
@@ -316,7 +325,9 @@ fn foreign_keys(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
             };
             if !child.table.foreign_keys.contains(&key) {
                 if row.get("of_partition") {
-                    child.partition_keys.push(key.clone());
+                    child.uncopied_keys.push(("partition-level", key.clone()));
+                } else if row.get("has_period") {
+                    child.uncopied_keys.push(("temporal", key.clone()));
                 }
                 child.table.foreign_keys.push(key);
                 child.lockable_parents.extend(row.get::<_, Option<String>>("lockable_parent"));

@@ -9,12 +9,16 @@ use super::session::SyncSession;
 use crate::endpoint::table::{Index, IndexColumn, TableDetails, TypeDefinition, UserType};
 
 /// Each query returns a table's OID and the description of one feature.
-const UNSUPPORTED: [&str; 17] = [
+const UNSUPPORTED: [&str; 19] = [
     "SELECT inhrelid, 'INHERITS (' || inhparent::regclass || ')' FROM pg_inherits",
     "SELECT partrelid, 'PARTITION BY ' || pg_get_partkeydef(partrelid) FROM pg_partitioned_table",
     "SELECT pg_partition_root(indrelid)::oid, 'the partition-level index ' || c.relname FROM pg_index \
         JOIN pg_class c ON c.oid = indexrelid WHERE NOT c.relispartition AND pg_partition_root(indrelid) <> indrelid",
     "SELECT conrelid, pg_get_constraintdef(oid) FROM pg_constraint WHERE contype = 'x'",
+    "SELECT conrelid, pg_get_constraintdef(oid) FROM pg_constraint c WHERE NOT convalidated \
+        AND (contype IN ('c', 'n') OR to_jsonb(c) ->> 'conenforced' = 'false')",
+    "SELECT attrelid, pg_get_constraintdef(c.oid) || ' of the domain of ' || attname FROM pg_constraint c \
+        JOIN pg_attribute ON atttypid = contypid AND NOT attisdropped WHERE contypid <> 0 AND NOT convalidated",
     "SELECT conrelid, 'DEFERRABLE of ' || conname FROM pg_constraint WHERE contype IN ('p', 'u') AND condeferrable",
     // These two catalogue columns exist from PostgreSQL 15 on.
     "SELECT indrelid, 'NULLS NOT DISTINCT of ' || indexrelid::regclass FROM pg_index i \
@@ -79,7 +83,7 @@ pub(super) fn details(session: &mut SyncSession, oids: &str) -> Result<HashMap<u
     Ok(tables)
 }
 
-/// The enums, domains and types of extensions that the tables' columns or their arrays' elements have.
+/// The user-defined types that the tables' columns or their arrays' elements have.
 fn user_types(oids: &str) -> String {
     format!(
         "SELECT DISTINCT a.attrelid, concat(nullif(n.nspname, current_schema()) || '.', t.typname), \
@@ -88,10 +92,10 @@ fn user_types(oids: &str) -> String {
             format_type(t.typbasetype, t.typtypmod), \
             concat_ws(' ', 'DEFAULT (' || t.typdefault || ')', CASE WHEN t.typnotnull THEN 'NOT NULL' END, \
                 (SELECT string_agg(format('CONSTRAINT %I %s', conname, pg_get_constraintdef(oid)), ' ' \
-                    ORDER BY conname) FROM pg_constraint WHERE contypid = t.oid AND contype = 'c')) \
+                    ORDER BY conname) FROM pg_constraint WHERE contypid = t.oid AND contype = 'c' AND convalidated)) \
          FROM pg_attribute a JOIN pg_type t ON a.atttypid IN (t.oid, t.typarray) \
          JOIN pg_namespace n ON n.oid = t.typnamespace \
-         WHERE a.attrelid IN ({oids}) AND a.attnum > 0 AND NOT a.attisdropped AND t.typtype IN ('e', 'd', 'b') \
+         WHERE a.attrelid IN ({oids}) AND a.attnum > 0 AND NOT a.attisdropped \
             AND (t.typtype <> 'b' OR t.typcategory <> 'A') AND n.nspname NOT IN ('pg_catalog', 'information_schema') \
          ORDER BY 1, 2"
     )

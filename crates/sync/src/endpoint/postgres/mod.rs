@@ -65,14 +65,15 @@ use syncline_base::net::postgres::PostgresPlace;
 
 use super::chunk::{Chunk, Range};
 use super::counter::Counter;
+use super::ddl::OWN_DDL;
 use super::digests::Leaves;
 use super::registry::{RegistryReply, RegistryRequest};
 use super::site::{Central, SchemaCache, refuse_unscoped};
 use super::sqlite::Access;
-use super::table::{Fidelity, Index};
+use super::table::Index;
 use super::{
     Applied, Batch, Column, Endpoint, Engine, Horizon, Key, Plan, Probe, Sink, Skipped, Summary,
-    Table, Traffic, Type,
+    Table, Traffic,
 };
 use crate::endpoint::identity::DatabaseIdentity;
 use apply::BatchWriter;
@@ -432,7 +433,7 @@ impl Endpoint for PostgresEndpoint {
     }
 
     fn create_statements(&self, tables: &[Table]) -> Result<Vec<String>> {
-        create::create_statements(tables)
+        Ok(create::create_statements(tables)?.into_iter().map(|(_, sql)| sql).collect())
     }
 
     fn add_column_statement(&self, table: &str, column: &Column) -> Result<String> {
@@ -444,18 +445,17 @@ impl Endpoint for PostgresEndpoint {
     }
 
     fn make(&mut self, tables: &[Table]) -> Result<()> {
-        let mut statements = create::create_statements(tables)?;
-        let has_text = |table: &&Table| {
-            table
-                .key
-                .iter()
-                .filter_map(|name| table.column(name))
-                .any(|it| matches!(it.kind, Type::Text { .. } | Type::Stored))
-        };
-        let own =
-            tables.iter().filter(|table| table.fidelity() != Fidelity::Shared).filter(has_text);
-        statements.extend(own.map(|table| order_index::create_statement(&table.name, &table.key)));
-        self.create(&statements)
+        self.may_write()?;
+        self.end()?;
+        create::make(self.session()?, tables)
+    }
+
+    fn running_ddl(&mut self) -> Result<Vec<String>> {
+        let rows = self.session()?.rows(&format!(
+            "SELECT query FROM pg_stat_activity WHERE datname = current_database() AND state = 'active' \
+                AND starts_with(query, '{OWN_DDL}')"
+        ))?;
+        Ok(rows.iter().map(|row| row.get(0)).collect())
     }
 
     fn drop_order_indexes(&mut self, tables: &[String]) -> Result<()> {
@@ -477,7 +477,10 @@ impl Endpoint for PostgresEndpoint {
         if details.indexes.iter().any(|other| other.columns == index.columns) {
             return Ok(());
         }
-        let sql = format!("{TEMPORARY_TABLES_LAST}; {}", index.statement(table, Engine::Postgres));
+        let sql = format!(
+            "{OWN_DDL}{TEMPORARY_TABLES_LAST}; {}",
+            index.statement(table, Engine::Postgres)
+        );
         retry_while_locked(WRITE_RETRY_LIMIT, || session.long_batch(&sql))
     }
 

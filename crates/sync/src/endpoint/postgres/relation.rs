@@ -28,8 +28,9 @@ pub(super) struct Relation {
     pub lockable_parents: Vec<String>,
     /// The same for the tables that refer to it.
     pub lockable_children: Vec<String>,
-    /// Those of `table.foreign_keys` that are declared on a partition, or refer to one.
-    pub partition_keys: Vec<ForeignKey>,
+    /// Those of `table.foreign_keys` that would be stricter as ordinary keys, each with its kind: they are declared on a
+    /// partition, refer to one, or have a PERIOD.
+    pub uncopied_keys: Vec<(&'static str, ForeignKey)>,
     /// Limits reads to the partitions that the open snapshot knows.
     pub snapshot_condition: Option<String>,
 }

@@ -86,7 +86,10 @@ pub(super) fn never_attach(connection: &Connection) -> rusqlite::Result<()> {
 }
 
 /// Runs DDL in one transaction. It may come from another machine, so it may only create tables, indexes and columns.
-pub(super) fn run(connection: &mut Connection, statements: &[String]) -> rusqlite::Result<()> {
+pub(super) fn run(
+    connection: &mut Connection,
+    statements: impl IntoIterator<Item: AsRef<str>>,
+) -> rusqlite::Result<()> {
     if connection.is_readonly(MAIN_DB)? {
         return Err(rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_READONLY), None));
     }
@@ -96,10 +99,13 @@ pub(super) fn run(connection: &mut Connection, statements: &[String]) -> rusqlit
     ran
 }
 
-fn run_guarded(connection: &mut Connection, statements: &[String]) -> rusqlite::Result<()> {
+fn run_guarded(
+    connection: &mut Connection,
+    statements: impl IntoIterator<Item: AsRef<str>>,
+) -> rusqlite::Result<()> {
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     // A second statement behind one of them is an error.
-    statements.iter().try_for_each(|sql| transaction.execute(sql, []).map(drop))?;
+    statements.into_iter().try_for_each(|sql| transaction.execute(sql.as_ref(), []).map(drop))?;
     transaction.commit()
 }
 
@@ -167,15 +173,19 @@ fn described(table: &Table) -> String {
             false => format!(" ({})", list(&key.parent_columns)),
         };
         let (columns, actions) = (list(&key.columns), carried.actions(key));
-        format!("FOREIGN KEY ({columns}) REFERENCES {}{parents}{actions}", quoted(&key.parent))
+        let timing = if carried.is_deferred(key) { " DEFERRABLE INITIALLY DEFERRED" } else { "" };
+        format!(
+            "FOREIGN KEY ({columns}) REFERENCES {}{parents}{actions}{timing}",
+            quoted(&key.parent)
+        )
     }));
     format!("CREATE TABLE {} (\n  {}\n)", quoted(&table.name), parts.join(",\n  "))
 }
 
 /// The DEFAULT, GENERATED or AUTOINCREMENT clause. Only a key column can be numbered.
 fn value(column: &CarriedColumn) -> String {
-    match (&column.generated, &column.default) {
-        (Some(expression), _) => format!(" GENERATED ALWAYS AS ({expression}) STORED"),
+    match (column.generation(), &column.default) {
+        (Some(clause), _) => clause,
         _ if column.is_numbered => " PRIMARY KEY AUTOINCREMENT".into(),
         (_, Some(DefaultValue::Literal(sql) | DefaultValue::Expression(sql))) => {
             format!(" DEFAULT ({sql})")

@@ -378,6 +378,17 @@ impl Endpoint for SqliteEndpoint {
         Ok(format!("ALTER TABLE {} ADD COLUMN {definition}", quoted(table)))
     }
 
+    fn make(&mut self, tables: &[Table]) -> Result<()> {
+        self.end()?;
+        let mut last = None;
+        let statements =
+            tables.iter().inspect(|it| last = Some(*it)).flat_map(create::create_statements);
+        create::run(&mut self.connection, statements).map_err(failed).map_err(|error| match last {
+            Some(table) => super::ddl::refused_table(&table.name, error),
+            None => error,
+        })
+    }
+
     fn add_columns(&mut self, additions: &Table) -> Result<()> {
         self.create(&create::add_columns_statements(additions))
     }
