@@ -57,7 +57,7 @@ def test_text_keys_fold_case_and_their_index_goes_at_the_cut_over(scene, engine)
     assert b.sql("SELECT upper(name) FROM t WHERE name ILIKE 'ÉLAN'") == [("ÉLAN",)]
     assert b.sql(ORDER_INDEXES)
     if engine != "sqlite":
-        scene.run("sync", a, b, "--finish")
+        scene.run("sync", a, b, "--finish", "--create")
         assert not b.sql(ORDER_INDEXES)
 
 
@@ -92,7 +92,7 @@ def test_the_cut_over_lists_what_was_left_behind(scene, engine):
     )
     b = scene.database("postgres")
     scene.run("sync", a, b, "--create")
-    finished = scene.run("sync", a, b, "--finish")
+    finished = scene.run("sync", a, b, "--finish", "--accept-difference=trigger", "--accept-difference=on-update")
     for part in ("doubling", "ON UPDATE CURRENT_TIMESTAMP of changed", "tidy", "nightly"):
         assert part in finished.stdout + finished.stderr, part
 

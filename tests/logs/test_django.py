@@ -78,7 +78,7 @@ def test_a_shop_moves_to_postgres_under_load(scene, engine):
     old.stop()
     stopped = time.monotonic()
     assert sync.stop() == 0
-    assert "schema differs" not in scene.run("sync", a, b, "--finish").stdout
+    assert "schema differs" not in scene.run("sync", a, b, "--finish", "--create").stdout
     downtime = time.monotonic() - stopped
     assert new.objects() == old.objects(), "Django reads other objects from PostgreSQL"
 

@@ -255,4 +255,4 @@ def test_a_trigger_that_changes_other_rows_in_b_fails_the_cut_over(scene):
             AS 'BEGIN UPDATE orders SET n = 0 WHERE id <> NEW.id; RETURN NULL; END';
         CREATE TRIGGER spoil AFTER UPDATE ON orders FOR EACH ROW WHEN (NEW.n > 0) EXECUTE FUNCTION spoil()""",
     )
-    assert_refused(scene, [a, b], "CUT_OVER_INCOMPLETE", "orders: rows differ again")
+    assert_refused(scene, [a, b, "--allow-triggers"], "CUT_OVER_INCOMPLETE", "orders: rows differ again")

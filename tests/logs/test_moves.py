@@ -69,8 +69,10 @@ def test_a_key_without_a_counter_fails_until_the_printed_statement_is_run(scene,
 def test_created_tables_have_no_schema_differences(scene, source, target):
     items = """CREATE TABLE items (id int PRIMARY KEY, up int, code varchar(9) NOT NULL DEFAULT 'it''s' UNIQUE,
         price decimal(8, 2) DEFAULT -1.5, is_sold boolean DEFAULT false, made timestamp NULL DEFAULT CURRENT_TIMESTAMP,
+        opens time DEFAULT '10:00:00', since {} NULL DEFAULT '2020-01-01',
         note varchar(9) DEFAULT NULL, body text, extra json, CHECK (price BETWEEN -2 AND 100), CHECK (id IN (1, 2)),
         FOREIGN KEY (up) REFERENCES orders (id) ON DELETE CASCADE)"""
+    items = items.format("timestamp" if source == "postgres" else "datetime")
     differences = finish(scene, shop(scene, source, items), scene.database(target), "--create")["schema_differences"]
     assert differences == [], differences
 
@@ -86,7 +88,9 @@ def test_later_constraints_are_named_while_following_and_at_the_cut_over(scene, 
         "ALTER TABLE items ADD FOREIGN KEY (up) REFERENCES orders (id) ON DELETE CASCADE",
     )
     sync.settle().stop()
-    differences = finish(scene, a, b)["schema_differences"]
+    assert_refused(scene, [a, b], "[default:items.n]", "[unique:items.n]", "[foreign-key:items.up]")
+    accepted = (f"--accept-difference={kind}:items" for kind in ("default", "unique", "foreign-key"))
+    differences = finish(scene, a, b, *accepted)["schema_differences"]
     for difference, kind in zip(differences, ("NOT NULL", "default", "UNIQUE", "FOREIGN KEY", "CHECK"), strict=True):
         assert kind in difference and f"schema: {difference}" in sync.output(), difference
     run_advice(b, differences)
@@ -98,7 +102,8 @@ def test_other_expressions_and_constraints_of_b_are_listed(scene):
     table = "CREATE TABLE t (id int PRIMARY KEY, n int {}, g int GENERATED ALWAYS AS (n * {}) STORED)"
     a = scene.database("postgres", table.format("CHECK (n > 0)", 3))
     b = scene.database("postgres", table.format("CHECK (n > 1) UNIQUE", 2))
-    result = scene.run("sync", a, b, "--finish").stdout
+    assert_refused(scene, [a, b], "[generated:t.g]")
+    result = scene.run("sync", a, b, "--finish", "--accept-difference=generated:t.g").stdout
     for text in ("g is computed as", "only B has UNIQUE (n)", "B lacks CHECK", "only B has CHECK"):
         assert text in result, text
 
@@ -116,7 +121,7 @@ def test_a_dropped_column_and_a_renamed_parent_fail_before_the_comparison(scene)
     b.sql("ALTER TABLE items DROP CONSTRAINT items_ibfk_1")
     assert_refused(scene, [a, b], "drop it in B too")
     b.sql("DROP TABLE orders")
-    finish(scene, a, b)
+    assert "REFERENCES sales" in finish(scene, a, b, "--create")["carried_over"][0]
 
 
 def test_the_hint_for_a_missing_table_has_real_line_breaks(scene):

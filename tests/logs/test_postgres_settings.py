@@ -31,7 +31,7 @@ def test_no_time_limit_ends_a_slow_copy(scene, mode):
     if mode == "poll":
         scene.run("sync", *arguments)
     else:
-        sync = scene.step(*arguments, copy=b)
+        sync = scene.step(*arguments, "--allow-triggers", copy=b)
         sync.run_to("read", begun=lambda: a.sql("SELECT pg_sleep(1.5)"))
         sync.settle()
     assert_equal(a, b)

@@ -389,8 +389,8 @@ codes! {
         "no cursor with this id is open",
         "open another one";
     CUT_OVER_INCOMPLETE, area: Sync, retry: No,
-        "`sync --finish` cannot prove that B has all rows and counters of A, or B's schema would refuse the application's writes",
-        "do not switch to B yet; correct what the message lists, and run the same command again";
+        "`sync --finish` cannot prove that B has all rows and counters of A, or B would refuse the application's writes, or lose, change or expose data",
+        "do not switch to B yet; correct what the message lists, or accept a named difference with --accept-difference, and run the same command again";
     DATABASES_FULL, area: Tenants, retry: No,
         "there are as many databases as `limits.databases` allows",
         "drop some, or raise the limit";
@@ -1339,6 +1339,9 @@ codes! {
     TRANSFER_MALFORMED, area: Replication, retry: Yes,
         "a snapshot transfer contains data that does not parse",
         "retry; if it fails again, check that both nodes run the same version";
+    TRIGGERS_ENABLED, area: Sync, retry: No,
+        "B's triggers would run on the rows that `sync --log` copies, and repeat what A's triggers have done",
+        "disable them until the cut-over, or in MySQL drop them; if they should run, pass --allow-triggers";
     TYPE_UNSUPPORTED, area: Backing, retry: No,
         "PostgreSQL has no type that holds this column",
         "declare it INTEGER, TEXT, VARCHAR(n), BLOB, REAL, BOOLEAN, NUMERIC(p, s), DATE, TIMESTAMP, UUID or JSON";

@@ -74,6 +74,12 @@ pub struct SyncOptions {
     /// Do not count B's rows of a table that has not changed in A. The round can then miss rows that B has lost.
     #[doc(hidden)]
     pub skip_idle_counts: bool,
+    /// Under `--log`, load tables although their triggers in B run on the sync's writes.
+    #[doc(hidden)]
+    pub allow_triggers: bool,
+    /// The names of the differences of B's schema that do not fail a cut-over.
+    #[doc(hidden)]
+    pub accepted_differences: Vec<String>,
 }
 
 impl Default for SyncOptions {
@@ -100,6 +106,8 @@ impl Default for SyncOptions {
             pause_tables: false,
             allow_unknown_excludes: false,
             skip_idle_counts: false,
+            allow_triggers: false,
+            accepted_differences: Vec::new(),
         }
     }
 }

@@ -51,6 +51,7 @@ struct RawSync {
     slot: Option<String>,
     publication: Option<String>,
     ignore_statements: Vec<String>,
+    allow_triggers: bool,
     every: Option<String>,
     overlap: Option<String>,
     walk: Option<String>,
@@ -135,8 +136,11 @@ fn watch_options(file: &Path, raw: &RawSync) -> Result<Option<WatchOptions>> {
         publication: raw.publication.clone(),
         ignored_statements: raw.ignore_statements.clone(),
     };
-    if !raw.log && options != WatchOptions::default() {
-        return Err(invalid(file, "slot, publication and ignore_statements need log = true"));
+    if !raw.log && (options != WatchOptions::default() || raw.allow_triggers) {
+        return Err(invalid(
+            file,
+            "slot, publication, allow_triggers and ignore_statements need log = true",
+        ));
     }
     if raw.log && (!raw.version_column.is_empty() || raw.overlap.is_some()) {
         return Err(invalid(file, "version_column and overlap have no effect with log = true"));
@@ -208,6 +212,7 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
             selection: selected.selection(&raw.version_column)?,
             create: raw.create,
             constraints: raw.constraints,
+            allow_triggers: raw.allow_triggers,
             overlap: time("overlap", raw.overlap.as_ref(), defaults.overlap)?,
             walk_within: time("walk", raw.walk.as_ref(), defaults.walk_within)?,
             limit_rate: limit.transpose()?,

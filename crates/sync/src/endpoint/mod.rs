@@ -20,7 +20,7 @@
 //!
 //! # What is left out
 //!
-//! Schema beyond what [`ddl`] carries: views, triggers and permissions are neither compared nor made. Ranges are of
+//! Schema beyond what [`ddl`] carries: views and permissions are neither compared nor made. Ranges are of
 //! keys, never of versions, except for [`Endpoint::since`].
 
 pub mod agree;
@@ -87,6 +87,8 @@ pub use virtual_table::VirtualTable;
 pub type Key = Vec<u8>;
 /// A row as canonical bytes: equal rows are equal bytes.
 pub type Row = Vec<u8>;
+/// See [`Endpoint::large_objects`].
+pub type LargeObjects = std::collections::BTreeMap<u32, Option<String>>;
 /// Takes rows one after another: key and row.
 pub type Sink<'a> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'a;
 
@@ -455,6 +457,12 @@ pub trait Endpoint: Send {
     /// the caller reads the counters again.
     fn advance_counters(&mut self, _counters: &[Counter]) -> Result<()> {
         Err(unsupported(self.address(), "move counters"))
+    }
+
+    /// PostgreSQL's large objects by their OIDs, with a hash of each one's contents if that is wanted and the user may read
+    /// them. A gateway shows none.
+    fn large_objects(&mut self, _with_hashes: bool) -> Result<LargeObjects> {
+        Ok(LargeObjects::new())
     }
 
     /// The connection of a local SQLite database, on which a node reads its log in the endpoint's snapshot.

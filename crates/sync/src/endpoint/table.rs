@@ -250,7 +250,7 @@ pub struct Table {
     pub details: Option<TableDetails>,
 }
 
-/// The parts of a table that only `--create` needs.
+/// The parts of a table that only `--create` and the comparison of schemas need.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableDetails {
     /// The table's plain indexes.
@@ -272,6 +272,29 @@ pub struct TableDetails {
     /// A PostgreSQL extension owns the table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_of_extension: bool,
+    /// Also the disabled ones. MySQL and gateways of 0.5.0 describe none, and have only [`Table::triggers`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) triggers: Vec<Trigger>,
+    /// Set if PostgreSQL's row-level security is enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) row_security: Option<RowSecurity>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Trigger {
+    pub name: String,
+    /// The statement that disables it, if it runs on a sync's writes and does more than maintain a full-text index.
+    pub disable: Option<String>,
+    /// The columns that it mentions, if it runs on the application's updates.
+    pub on_update: Vec<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RowSecurity {
+    /// Whether it also binds the table's owner.
+    pub is_forced: bool,
+    /// Each policy's name, and what follows the table's name in CREATE POLICY.
+    pub policies: Vec<(String, String)>,
 }
 
 /// How closely a new table follows its source. The sync chooses, and B's endpoint writes the statements.
@@ -352,6 +375,15 @@ impl Table {
 
     pub(crate) fn is_of_extension(&self) -> bool {
         self.details.as_ref().is_some_and(|details| details.is_of_extension)
+    }
+
+    /// The names of the enabled triggers that Syncline has not made.
+    pub(crate) fn user_triggers(&self) -> impl Iterator<Item = &String> {
+        self.triggers.iter().filter(|name| !name.starts_with("_syncline_"))
+    }
+
+    pub(crate) fn described_triggers(&self) -> &[Trigger] {
+        self.details.as_ref().map_or(&[], |details| &details.triggers)
     }
 
     /// The plain indexes, if the table has its details.

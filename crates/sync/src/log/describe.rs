@@ -9,9 +9,11 @@ use syncline_base::finding::Finding;
 use super::guard::check_new_source;
 use super::new_indexes;
 use super::related::Relations;
+use super::renames;
 use super::saved::SavedState;
 use super::schemas;
 use super::state::{TableState, TableStates};
+use super::triggers;
 use crate::endpoint::watch::{Cause, Followed, Watch};
 use crate::endpoint::{Endpoint, Engine, Table};
 use crate::event::Event;
@@ -85,6 +87,9 @@ impl Describer<'_, '_> {
         if self.has_synced && self.pause_unfollowable(&found.pairs, &mut pauses)? {
             found = self.pair(&mut pauses)?;
         }
+        if self.pause_unloadable(&found.pairs, &mut pauses)? {
+            found = self.pair(&mut pauses)?;
+        }
         let mut sides = Sides { a: self.watch.source(), b: &mut *self.b };
         self.saved.reload(&mut sides, options)?;
         let pairs: Vec<Pair> =
@@ -94,6 +99,9 @@ impl Describer<'_, '_> {
             self.writing.memory.truncated_times = Some(truncated);
             let overlapping = self.saved.overlapping(self.b, &pairs)?;
             self.saved.write(self.b, &overlapping)?;
+        }
+        if options.create {
+            renames::record(self.b, &pairs, self.saved)?;
         }
         let mut states = self.load_states(&pairs)?;
         let rules = self.check_sources(&pairs, &found.only_b, &pauses)?;
@@ -129,7 +137,10 @@ impl Describer<'_, '_> {
             pauses,
             self.writing.events,
             self.writing.stop,
-            |b, found| forget_incomplete(b, found, self.saved, self.requests),
+            |b, found, pauses| {
+                renames::pause(b, &found.pairs, self.saved, pauses)?;
+                forget_incomplete(b, found, self.saved, self.requests)
+            },
         );
         let cause = match prepared {
             Ok(found) if found.pairs.is_empty() => {
@@ -153,6 +164,30 @@ impl Describer<'_, '_> {
             pauses.refuse(table, cause)?;
         }
         Ok(!problems.is_empty())
+    }
+
+    /// Pauses the tables that cannot begin to be followed, or fails at the start. Returns whether there were any.
+    fn pause_unloadable(&mut self, pairs: &[Pair], pauses: &mut Pauses) -> Result<bool> {
+        let mut refusals = Vec::new();
+        if self.b.site().is_some() {
+            let mut sides = Sides { a: self.watch.source(), b: &mut *self.b };
+            let check =
+                |writing: &mut WriteContext<'_>| filled::conflicts(&mut sides, pairs, writing);
+            refusals = self.saved.lend(self.writing, check)?;
+        } else if !self.writing.options.allow_triggers {
+            let states = self.saved.tables(self.b)?;
+            let is_new = |pair: &&Pair| states.get(pair.name()).is_none_or(TableState::is_loading);
+            let triggers = triggers::firing(self.b, &Vec::from_iter(pairs.iter().filter(is_new)))?;
+            if !triggers.is_empty() && !self.has_synced {
+                return Err(triggers::refusal(&triggers));
+            }
+            for of_table in triggers.chunk_by(|a, b| a.table == b.table) {
+                refusals.push((of_table[0].table.clone(), triggers::refusal(of_table)));
+            }
+        }
+        let has_any = !refusals.is_empty();
+        refusals.into_iter().try_for_each(|(table, cause)| pauses.refuse(&table, cause))?;
+        Ok(has_any)
     }
 
     fn load_states(&mut self, pairs: &[Pair]) -> Result<TableStates> {
@@ -250,7 +285,7 @@ impl Describer<'_, '_> {
 
     /// Pairing has named the triggers. SQLite's are disabled while a sync writes.
     fn warn_of_triggers(&mut self, pairs: &[Pair]) {
-        let has_triggers = pairs.iter().any(|pair| !pair.b.triggers.is_empty());
+        let has_triggers = pairs.iter().any(|pair| pair.b.user_triggers().next().is_some());
         if has_triggers && self.b.engine() != Engine::Sqlite {
             (self.writing.events)(Event::Note(
                 "what B's triggers change in other rows or tables stays wrong until the walk or --finish repairs it; \

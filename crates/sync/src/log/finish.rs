@@ -1,4 +1,4 @@
-//! `sync --finish`: proves that B has A's rows and counters, and lists where the schemas differ.
+//! `sync --finish`: proves that B has A's rows and counters, and that no difference of its schema would harm them.
 //!
 //! ```text
 //!   mark A's log ─▶ no open writer ─▶ compare everything ─▶ move the counters ─▶ no open writer ─▶ no write since the mark
@@ -10,6 +10,8 @@
 //! Only a comparison of all tables without any difference is a proof, because a write can have no effect, and a trigger
 //! in B can change any table.
 //!
+//! With `--create`, what B lacks of A's behaviour is added last, because a policy or a trigger could disturb the proof.
+//!
 //! Left out: keeping clients away from A. A write after the last check is in A only.
 
 use serde::Serialize;
@@ -17,7 +19,8 @@ use syncline_base::error::{Error, Result};
 use syncline_base::{codes, test_hooks};
 
 use super::follower::Follower;
-use super::{hidden_writes, schemas};
+use super::hidden_writes;
+use super::schemas::{self, Review};
 use crate::endpoint::Counter;
 use crate::endpoint::watch::{Cause, Watch};
 use crate::report::SyncReport;
@@ -33,6 +36,8 @@ pub struct Finished {
     pub tables: usize,
     pub counters: Vec<MovedCounter>,
     pub warnings: Vec<String>,
+    /// The differences that `--create` has removed.
+    pub carried_over: Vec<String>,
     pub schema_differences: Vec<String>,
     pub not_carried_over: Vec<String>,
 }
@@ -88,11 +93,11 @@ impl CutOver {
         ensure_no_open_writer(follower.watch())?;
         let counters = source_counters(follower)?;
         // These problems should not show only after a long comparison.
-        let mut problems = plan_moves(follower, &counters)?.problems;
-        let tables = follower.tables.clone();
-        let differences = schemas::compare(&mut follower.sides(), &tables.pairs)?.into_iter();
-        problems.extend(differences.filter(|it| it.breaks_writes).map(|it| it.text));
-        ensure_complete(&problems)?;
+        ensure_complete(&plan_moves(follower, &counters)?.problems)?;
+        // A load comes first: B gets its constraints afterwards, and must not get its triggers before.
+        if !schemas::is_loading(follower)? {
+            Review::of(follower, false)?.ensure_harmless()?;
+        }
         self.counters = Some(counters);
         follower.has_started_over = false;
         follower.differed.clear();
@@ -107,14 +112,15 @@ impl CutOver {
         let counters = moves.apply(follower.target())?;
         moves.warnings.extend(follower.watch().left_behind()?);
         let tables = follower.tables.clone();
-        let differences = schemas::compare(&mut follower.sides(), &tables.pairs)?;
-        let not_carried_over = schemas::not_carried_over(&mut follower.sides(), &tables.pairs)?;
+        let mut review = Review::of(follower, true)?;
         let now = source_counters(follower)?;
         ensure_unwritten(follower.watch())?;
         if let Some(name) = moves.used_since(&now) {
             return Err(still_written(&format!("the counter {name} has handed out a number")));
         }
         ensure_complete(&moves.problems)?;
+        review.ensure_harmless()?;
+        let carried_over = review.carry_over(follower)?;
         if follower.target().site().is_none() {
             let names: Vec<String> = tables.pairs.iter().map(|pair| pair.b.name.clone()).collect();
             if let Err(error) = follower.target().drop_order_indexes(&names) {
@@ -131,8 +137,9 @@ impl CutOver {
             tables: follower.pairs().len(),
             counters,
             warnings: moves.warnings,
-            schema_differences: differences.into_iter().map(|it| it.text).collect(),
-            not_carried_over,
+            carried_over,
+            schema_differences: review.differences(),
+            not_carried_over: review.omissions(),
         })
     }
 }
@@ -146,8 +153,7 @@ fn plan_moves(follower: &mut Follower, in_a: &[Counter]) -> Result<CounterMoves>
         return Ok(CounterMoves::for_site(in_a, follower.pairs()));
     }
     let in_b = follower.target().counters()?;
-    let engine = follower.target().engine();
-    Ok(CounterMoves::new(in_a, &in_b, follower.pairs(), engine))
+    Ok(CounterMoves::new(in_a, &in_b, follower.pairs()))
 }
 
 /// Everything that was asked for and is not in B.
@@ -211,7 +217,7 @@ fn still_written(evidence: &str) -> Error {
         .hint("do not switch to B yet; stop every client that writes to A, and run the same command again")
 }
 
-fn incomplete(gaps: &str) -> Error {
+pub(super) fn incomplete(gaps: &str) -> Error {
     Error::invalid(codes::CUT_OVER_INCOMPLETE, format!("B cannot replace A yet:\n  {gaps}"))
         .hint("correct what is listed, and run the same command again")
 }

@@ -37,6 +37,7 @@ pub mod monitor;
 mod new_indexes;
 mod reading;
 mod related;
+mod renames;
 mod saved;
 mod schedule;
 mod schemas;
@@ -46,6 +47,7 @@ mod stall;
 mod state;
 mod status;
 mod together;
+mod triggers;
 mod writing;
 
 pub use finish::Finished;

@@ -3,6 +3,7 @@
 //! ```text
 //!   SYNC/log/SELECTION/source/NAME    the watch's checkpoint
 //!   SYNC/log/SELECTION/table/TABLE    a TableState, as JSON
+//!   SYNC/log/SELECTION/columns/TABLE  with --create, the columns that were last followed
 //!   SYNC/log/SELECTION/stamp/…        the owner and the stamp; not in a file
 //!   SYNC/slot/NAME                    this sync has created that replication slot, or is about to
 //! ```
@@ -121,10 +122,14 @@ impl SavedState {
         }
     }
 
-    fn entries(&self, b: &mut dyn Endpoint, kind: &str) -> Result<Checkpoint> {
+    pub fn entries(&self, b: &mut dyn Endpoint, kind: &str) -> Result<Checkpoint> {
         let prefix = format!("{}{kind}/", self.folder);
         let entries = self.store.entries(b, &prefix)?.into_iter();
         Ok(entries.map(|(name, text)| (name[prefix.len()..].to_owned(), text)).collect())
+    }
+
+    pub fn entry_name(&self, kind: &str, name: &str) -> String {
+        format!("{}{kind}/{name}", self.folder)
     }
 
     pub fn checkpoint(&self, b: &mut dyn Endpoint) -> Result<Checkpoint> {
@@ -132,10 +137,7 @@ impl SavedState {
     }
 
     pub fn checkpoint_entries(&self, update: StateEntries) -> StateEntries {
-        update
-            .into_iter()
-            .map(|(name, text)| (format!("{}source/{name}", self.folder), text))
-            .collect()
+        update.into_iter().map(|(name, text)| (self.entry_name("source", &name), text)).collect()
     }
 
     pub fn tables(&self, b: &mut dyn Endpoint) -> Result<HashMap<String, TableState>> {
@@ -150,7 +152,7 @@ impl SavedState {
         table: &str,
         state: Option<&TableState>,
     ) -> Result<(String, Option<String>)> {
-        Ok((format!("{}table/{table}", self.folder), state.map(as_text).transpose()?))
+        Ok((self.entry_name("table", table), state.map(as_text).transpose()?))
     }
 
     /// For each table, its saved entry with a comparison of all its rows.

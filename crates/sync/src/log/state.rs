@@ -116,6 +116,10 @@ pub(super) struct Pass {
 }
 
 impl TableState {
+    pub fn is_loading(&self) -> bool {
+        self.comparison.is_some_and(|it| it.cause == Cause::FirstLoad)
+    }
+
     /// The keys that wait for a comparison.
     pub fn waiting(&self) -> Option<Range> {
         let is_cursor_valid = self.comparison?.next.is_none();

@@ -188,7 +188,7 @@ impl Run<'_> {
             if options.dry_run { would_stop(checked, events) } else { checked }?;
             self.memory.is_direction_checked = true;
         }
-        let mut pairs = prepare(sides, options, pauses, events, stop, |_, _| Ok(()))?;
+        let mut pairs = prepare(sides, options, pauses, events, stop, |_, _, _| Ok(()))?;
         pairs.pairs =
             write_order(&pairs.pairs).into_iter().map(|at| pairs.pairs[at].clone()).collect();
         let mut keep = StateStore::for_sync(sides, options)?;
@@ -228,6 +228,10 @@ impl Run<'_> {
             let kept = writing.keep.load(sides.b, ordered[at])?;
             jobs.push(TableJob::new(&ordered, at, kept, sides.b.engine()));
         }
+        for (table, cause) in filled::conflicts(sides, &pairs.pairs, writing)? {
+            pauses.refuse(&table, cause)?;
+        }
+        pauses.restart_if_paused(&jobs)?;
         pauses.apply(&mut jobs);
         source_check::load(sides, &mut jobs, &pairs.only_b, writing)?;
         deletes::load(sides.b, pauses, writing)?;

@@ -10,8 +10,8 @@ use syncline_base::codes;
 use syncline_base::error::{Kind, Result};
 
 use crate::contention::is_contention;
-use crate::endpoint::ddl::{numbering_advice, table_name};
-use crate::endpoint::{Counter, Endpoint, Engine, Type};
+use crate::endpoint::ddl::table_name;
+use crate::endpoint::{Counter, Endpoint, Engine};
 use crate::event::Event;
 use crate::job::context::WriteContext;
 use crate::pair::Pair;
@@ -31,7 +31,7 @@ pub(crate) struct CounterMoves {
     /// B's counters, each with the value that it must reach.
     targets: Vec<Counter>,
     pub warnings: Vec<String>,
-    /// Why B might hand out a number that A has used, or none at all.
+    /// Why B might hand out a number that A has used.
     pub problems: Vec<String>,
 }
 
@@ -43,13 +43,12 @@ fn table_names(pairs: &[Pair]) -> TableNames<'_> {
 }
 
 impl CounterMoves {
-    pub fn new(in_a: &[Counter], in_b: &[Counter], pairs: &[Pair], b: Engine) -> CounterMoves {
+    pub fn new(in_a: &[Counter], in_b: &[Counter], pairs: &[Pair]) -> CounterMoves {
         let tables = table_names(pairs);
         let mut moves = CounterMoves::default();
         for source in in_a.iter().filter(|counter| is_in_scope(counter, &tables)) {
             let successors = successors(source, in_b, &tables);
             if successors.is_empty() {
-                moves.problems.extend(unnumbered_keys(source, pairs, b));
                 moves.warnings.push(without_successor(source));
                 continue;
             }
@@ -216,21 +215,6 @@ fn successors<'b>(
 fn first_in_series(current: i128, step: i64, wanted: i128) -> i128 {
     let direction = i128::from(step.signum());
     wanted + direction * ((current - wanted) * direction).rem_euclid(i128::from(step))
-}
-
-/// A problem for each key that `source` fills in A, and that an INSERT in B would leave without a value.
-fn unnumbered_keys(source: &Counter, pairs: &[Pair], b: Engine) -> Vec<String> {
-    let problem = |(table, name): &(String, String)| {
-        let pair = pairs.iter().find(|pair| pair.name() == table && pair.a.key.contains(name))?;
-        let column = pair.b.column(name)?;
-        let is_number = matches!(column.kind, Type::Integer | Type::Decimal { .. });
-        let is_rowid = b == Engine::Sqlite
-            && pair.b.key == [column.name.as_str()]
-            && column.declared.eq_ignore_ascii_case("INTEGER");
-        let advice = numbering_advice(&pair.b.name, column, b);
-        (is_number && !is_rowid).then(|| format!("B has no counter for {table}.{name}; {advice}"))
-    };
-    source.columns.iter().filter_map(problem).collect()
 }
 
 fn without_successor(source: &Counter) -> String {

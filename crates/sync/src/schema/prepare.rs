@@ -37,7 +37,7 @@ pub(crate) fn prepare(
     pauses: &mut Pauses,
     events: &mut Events<'_>,
     stop: &AtomicBool,
-    mut before_create: impl FnMut(&mut dyn Endpoint, &Pairs) -> Result<()>,
+    mut before_create: impl FnMut(&mut dyn Endpoint, &Pairs, &mut Pauses) -> Result<()>,
 ) -> Result<Pairs> {
     let (mut pairs, mut mismatched) = pair_tables(sides, options, pauses)?;
     if wait_for_earlier_ddl(sides.b, &pairs, events, stop)? {
@@ -53,7 +53,7 @@ pub(crate) fn prepare(
     for _ in 0..MAX_EXTENSIONS {
         let wanted = missing_in_b(&pairs, pauses);
         if is_writing && !wanted.is_empty() {
-            before_create(sides.b, &pairs)?;
+            before_create(sides.b, &pairs, pauses)?;
         }
         if create_tables(sides, &mut pairs, options, pauses, events)? && is_writing {
             (pairs, mismatched) = pair_tables(sides, options, pauses)?;

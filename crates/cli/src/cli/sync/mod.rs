@@ -30,7 +30,7 @@ pub(super) use delete_limits::{DeleteLimits, GivenLimit};
 pub(super) use log::{DEFAULT_EVERY, follow_log, serve_metrics};
 
 /// Arguments that would have no effect with `--config`.
-const CONFLICTS_WITH_CONFIG: [&str; 28] = [
+const CONFLICTS_WITH_CONFIG: [&str; 30] = [
     "a",
     "b",
     "database",
@@ -44,7 +44,9 @@ const CONFLICTS_WITH_CONFIG: [&str; 28] = [
     "slot",
     "publication",
     "ignore_statements",
+    "allow_triggers",
     "finish",
+    "accept_difference",
     "undo_finish",
     "every",
     "dry_run",
@@ -107,10 +109,17 @@ pub struct SyncArgs {
     /// With --log: ignores the statements in MySQL's log that write this table, instead of comparing every table.
     #[arg(long, value_name = "DATABASE.TABLE", value_delimiter = ',', requires = "reads_log")]
     ignore_statements: Vec<String>,
+    /// With --log: loads tables although B has triggers that run on the copied rows.
+    #[arg(long, requires = "reads_log")]
+    allow_triggers: bool,
     /// Cuts over after you have stopped the application: catches up, compares all rows, moves the sequences, and checks
     /// that nobody wrote to A meanwhile. Implies --log, and drops the slot on success.
     #[arg(long, conflicts_with_all = CONFLICTS_WITH_LOG)]
     finish: bool,
+    /// With --finish: accepts a difference of B's schema by the name in the error, such as trigger:orders.audit. A name's
+    /// beginning, such as trigger:orders or trigger, accepts all that it covers. May be given several times.
+    #[arg(long, value_name = "NAME", requires = "finish")]
+    accept_difference: Vec<String>,
     /// Only removes the record of --finish, for example after a rehearsal, and exits. The next sync undoes B's own writes.
     #[arg(long, conflicts_with_all = ["dry_run", "finish"])]
     undo_finish: bool,
@@ -186,7 +195,8 @@ impl SyncArgs {
             create: self.create,
             constraints: self.constraints,
             overlap: self.overlap,
-
+            allow_triggers: self.allow_triggers,
+            accepted_differences: self.accept_difference.clone(),
             limit_rate: self.limit_rate,
             force_retry: self.force_retry,
             walk_within: self.walk,

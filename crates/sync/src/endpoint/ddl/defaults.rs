@@ -141,6 +141,7 @@ fn literal(written: &str, column: &Column, to: Engine) -> Option<DefaultValue> {
         },
         Type::Text { .. } if fits => text(written, to),
         Type::Date if is_date(written) => text(written, to),
+        Type::Time { .. } if is_time(&format!(" {written}")) => text(written, to),
         Type::Timestamp { .. } if is_moment() => text(written, to),
         Type::Json if serde_json::from_str::<serde_json::Value>(written).is_ok() => {
             text(written, to)

@@ -1,21 +1,59 @@
-//! Compares the constraints, defaults and generated columns of a table with those of its copy.
+//! Compares a table with its copy, and says what each difference means for an application that moves there.
 //!
-//! Left out: types apart from the length of text, collations, plain indexes and triggers. Between two engines, an
-//! expression that cannot be translated only needs a counterpart on the same columns.
+//! A difference is harmful if the same statements would store, delete or show other data in B, or if B is certain to
+//! refuse ordinary writes. A check that only one side has is not: it changes no value, and its errors are visible.
+//! This file has the columns and constraints, and [`behaviour`](super::behaviour) has the rest.
+//!
+//! Left out: the width of types other than text, plain indexes, and rights. Between two engines, an expression that
+//! cannot be translated only needs a counterpart on the same columns.
 
+use std::fmt;
+
+use super::super::table::TypeDefinition;
 use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::carried::{is_json_check, is_next_number};
 use super::condition::translated;
 use super::defaults::{DefaultOutcome, DefaultValue, constant, default_for, is_null};
-use super::omissions::foreign_key;
-use super::tokens::{DdlToken, name, table_name, written};
-use super::{Carried, ColumnDefinition, TableDefinition, own_type};
+use super::omissions::{foreign_key, unique};
+use super::tokens::{DdlToken, closing, name, table_name, text, tokenize, written};
+use super::{Carried, ColumnDefinition, TableDefinition, are_same};
 
 pub(crate) struct SchemaDifference {
-    /// Names the table, and the statement for B if there is one.
-    pub text: String,
-    /// Whether B is certain to refuse ordinary writes that A accepts.
-    pub breaks_writes: bool,
+    pub what: String,
+    /// The statements for B that remove the difference.
+    pub fix: Option<String>,
+    pub effect: Effect,
+}
+
+#[derive(PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// B lacks a feature that changes no data, such as an index.
+    Omission,
+    /// Worth a look, such as a check that only one side has.
+    Minor,
+    Harm {
+        /// `KIND:TABLE` or `KIND:TABLE.PART`, by which the user accepts the difference.
+        name: String,
+        /// Whether `--create` may run the fix: it only adds to B, and has no expression that is not on an allowlist.
+        is_carried: bool,
+    },
+}
+
+impl SchemaDifference {
+    pub(super) fn carried_if(&mut self, is_safe: bool) {
+        if let Effect::Harm { is_carried, .. } = &mut self.effect {
+            *is_carried = is_safe && self.fix.is_some();
+        }
+    }
+}
+
+impl fmt::Display for SchemaDifference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.fix {
+            Some(fix) => write!(f, "{}; in B, run: {fix}", self.what),
+            None => f.write_str(&self.what),
+        }
+    }
 }
 
 /// Both tables need their DDL. `copy_of` returns B's table for a synced table of A.
@@ -26,8 +64,9 @@ pub(crate) fn schema_differences<'t>(
 ) -> Vec<SchemaDifference> {
     let (Some(of_a), Some(of_b)) = (&mut TableDefinition::of(a), &mut TableDefinition::of(b))
     else {
-        let text = format!("{}: the definitions in A and B could not be compared", a.name);
-        return vec![SchemaDifference { text, breaks_writes: false }];
+        let what = format!("{}: the definitions in A and B could not be compared", a.name);
+        let effect = Effect::Harm { name: format!("definition:{}", a.name), is_carried: false };
+        return vec![SchemaDifference { what, fix: None, effect }];
     };
     let (from, to) = (of_a.engine, of_b.engine);
     of_a.check_unsigned(a, to);
@@ -38,11 +77,12 @@ pub(crate) fn schema_differences<'t>(
     comparison.missing_foreign_keys(copy_of);
     comparison.extra_foreign_keys(copy_of);
     comparison.checks();
+    comparison.behaviour();
     comparison.found
 }
 
 /// Says how to make B number an existing column.
-pub(crate) fn numbering_advice(table: &str, column: &Column, to: Engine) -> String {
+fn numbering_advice(table: &str, column: &Column, to: Engine) -> String {
     let sequence = table_name(&format!("{table}_{}_seq", column.name), to);
     let table = table_name(table, to);
     let named = name(&column.name, to);
@@ -60,45 +100,61 @@ pub(crate) fn numbering_advice(table: &str, column: &Column, to: Engine) -> Stri
         Engine::Postgres => format!(
             "in B, run: CREATE SEQUENCE {sequence} OWNED BY {table}.{named}; \
              ALTER TABLE {table} ALTER COLUMN {named} SET DEFAULT nextval({})",
-            super::tokens::text(&sequence, to)
+            text(&sequence, to)
         ),
     }
 }
 
-struct SchemaComparison<'t> {
-    a: &'t Table,
-    b: &'t Table,
-    of_a: &'t TableDefinition,
-    of_b: &'t TableDefinition,
-    to: Engine,
+pub(super) struct SchemaComparison<'t> {
+    pub a: &'t Table,
+    pub b: &'t Table,
+    pub of_a: &'t TableDefinition,
+    pub of_b: &'t TableDefinition,
+    pub to: Engine,
     found: Vec<SchemaDifference>,
 }
 
 impl SchemaComparison<'_> {
-    /// `change` is a clause of ALTER TABLE. SQLite has none of these clauses.
-    fn report(&mut self, what: &str, change: Option<String>) -> &mut SchemaDifference {
-        let mut text = format!("{}: {what}", self.a.name);
-        if let Some(change) = change.filter(|_| self.to != Engine::Sqlite) {
-            let table = table_name(&self.b.name, self.to);
-            text += &format!("; in B, run: ALTER TABLE {table} {change}");
-        }
-        self.found.push(SchemaDifference { text, breaks_writes: false });
-        self.found.last_mut().expect("a difference was just added")
+    pub fn report(&mut self, what: &str, fix: Option<String>) -> &mut SchemaDifference {
+        let what = format!("{}: {what}", self.a.name);
+        self.found.push_mut(SchemaDifference { what, fix, effect: Effect::Minor })
     }
 
-    fn alter(&self, column: &Column, change: &str) -> String {
-        format!("ALTER COLUMN {} {change}", name(&column.name, self.to))
+    /// `part` is empty for the whole table.
+    pub fn harm(
+        &mut self,
+        kind: &str,
+        part: &str,
+        what: &str,
+        fix: Option<String>,
+    ) -> &mut SchemaDifference {
+        let dot = if part.is_empty() { "" } else { "." };
+        let name = format!("{kind}:{}{dot}{part}", self.a.name);
+        let difference = self.report(what, fix);
+        difference.effect = Effect::Harm { name, is_carried: false };
+        difference
+    }
+
+    /// SQLite has none of these clauses.
+    pub fn alter_table(&self, clause: &str) -> Option<String> {
+        let table = table_name(&self.b.name, self.to);
+        (self.to != Engine::Sqlite).then(|| format!("ALTER TABLE {table} {clause}"))
+    }
+
+    fn alter(&self, column: &Column, change: &str) -> Option<String> {
+        self.alter_table(&format!("ALTER COLUMN {} {change}", name(&column.name, self.to)))
     }
 
     /// MySQL would need the column's whole definition.
     fn alter_in_postgres(&self, column: &Column, change: &str) -> Option<String> {
-        (self.to == Engine::Postgres).then(|| self.alter(column, change))
+        self.alter(column, change).filter(|_| self.to == Engine::Postgres)
     }
 
     fn columns(&mut self) {
         for column in self.a.columns.iter().filter(|column| column.generated) {
             if self.b.column(&column.name).is_none_or(|copy| !copy.generated) {
-                self.report(&format!("B lacks the generated column {}", column.name), None);
+                let what = format!("B lacks the generated column {}", column.name);
+                self.harm("generated", &column.name, &what, None);
             }
         }
         for copy in &self.b.columns {
@@ -111,13 +167,13 @@ impl SchemaComparison<'_> {
             match (&in_a.generated, &in_b.generated) {
                 (None, None) => {
                     self.limits(column, copy);
-                    self.defaults(copy, in_a, in_b);
+                    self.defaults(column, copy, in_a, in_b);
                 }
                 (Some(own), Some(other)) if !self.may_be_equal(own, other) => {
                     let [own, other] = [own, other].map(|it| written(it, self.to));
                     let what =
                         format!("{} is computed as {own} in A, but as {other} in B", copy.name);
-                    self.report(&what, None);
+                    self.harm("generated", &column.name, &what, None);
                 }
                 _ => {}
             }
@@ -125,19 +181,21 @@ impl SchemaComparison<'_> {
     }
 
     fn extra_column(&mut self, column: &Column, definition: &ColumnDefinition) {
-        let is_filled =
-            column.generated || definition.is_numbered || default_of(definition, column).is_some();
+        let is_filled = column.generated
+            || definition.is_numbered
+            || default_of(self.b, self.of_b, column).is_some();
         if !column.not_null || is_filled {
             return;
         }
-        // A domain can have a default, and a trigger can supply a value.
-        let may_be_domain =
-            self.to == Engine::Postgres && own_type(&column.declared, self.to).is_none();
-        let is_certain = self.b.triggers.is_empty() && !may_be_domain;
         let what =
             format!("only B has the column {}, which is NOT NULL without a default", column.name);
-        self.report(&what, self.alter_in_postgres(column, "DROP NOT NULL")).breaks_writes =
-            is_certain;
+        let fix = self.alter_in_postgres(column, "DROP NOT NULL");
+        // A trigger can supply a value.
+        if self.b.triggers.is_empty() {
+            self.harm("column", &column.name, &what, fix);
+        } else {
+            self.report(&what, fix);
+        }
     }
 
     fn limits(&mut self, column: &Column, copy: &Column) {
@@ -157,41 +215,60 @@ impl SchemaComparison<'_> {
         }
     }
 
-    fn defaults(&mut self, copy: &Column, in_a: &ColumnDefinition, in_b: &ColumnDefinition) {
-        if is_numbered(in_b) {
+    fn defaults(
+        &mut self,
+        column: &Column,
+        copy: &Column,
+        in_a: &ColumnDefinition,
+        in_b: &ColumnDefinition,
+    ) {
+        let own = default_of(self.a, self.of_a, column);
+        let other = default_of(self.b, self.of_b, copy);
+        if in_b.is_numbered || other.as_deref().is_some_and(is_next_number) {
             return;
         }
-        if is_numbered(in_a) {
+        if in_a.is_numbered || own.as_deref().is_some_and(is_next_number) {
             let advice = numbering_advice(&self.b.name, copy, self.to);
-            self.report(&format!("only A numbers {}; {advice}", copy.name), None);
+            let what = format!("B has no counter for {}; {advice}", copy.name);
+            self.harm("default", &column.name, &what, None);
             return;
         }
-        let defaults = [in_a, in_b].map(|definition| default_of(definition, copy));
-        let change = match defaults {
-            [None, None] => return,
-            [Some(own), Some(other)] if self.is_same_default(own, other, copy) => return,
-            [None, Some(_)] => Some(self.alter(copy, "DROP DEFAULT")),
-            [Some(own), _] => match default_for(own, copy, self.of_a.engine, self.to) {
+        let fix = match (&own, &other) {
+            (None, None) => return,
+            (Some(own), Some(other)) if self.is_same_default(own, other, copy) => return,
+            (None, Some(_)) => self.alter(copy, "DROP DEFAULT"),
+            (Some(own), _) => match default_for(own, copy, self.of_a.engine, self.to) {
                 DefaultOutcome::Value(
                     DefaultValue::Literal(sql) | DefaultValue::Expression(sql),
-                ) => Some(self.alter(copy, &format!("SET DEFAULT ({sql})"))),
+                ) => self.alter(copy, &format!("SET DEFAULT ({sql})")),
                 DefaultOutcome::Nothing | DefaultOutcome::Lost => None,
             },
         };
-        let [own, other] =
-            defaults.map(|it| it.map_or("none".to_owned(), |it| written(it, self.to)));
-        self.report(
-            &format!("the default of {} is {own} in A, but {other} in B", copy.name),
-            change,
-        );
+        let [shown_a, shown_b] = [&own, &other]
+            .map(|it| it.as_ref().map_or("none".to_owned(), |it| written(it, self.to)));
+        let what = format!("the default of {} is {shown_a} in A, but {shown_b} in B", copy.name);
+        // Every INSERT that A accepts names such a column.
+        if own.is_none() && column.not_null {
+            self.report(&what, fix);
+        } else {
+            self.harm("default", &column.name, &what, fix).carried_if(other.is_none());
+        }
     }
 
     fn is_same_default(&self, own: &[DdlToken], other: &[DdlToken], column: &Column) -> bool {
+        let [own, other] =
+            [own, other].map(|it| Vec::from_iter(it.iter().map(|it| respelled(it, column))));
+        let (own, other) = (&own[..], &other[..]);
         match [own, other].map(|default| constant(default, column, self.to)) {
             [Some(DefaultValue::Literal(own)), Some(DefaultValue::Literal(other))] => {
-                own == other || own.parse::<f64>().is_ok_and(|number| other.parse() == Ok(number))
+                is_same_literal(&own, &other)
             }
             [None, None] => self.of_a.engine != self.to || self.may_be_equal(own, other),
+            // B cannot have a value such as the date 0000-00-00, so the user has chosen another.
+            [None, Some(_)] => {
+                self.of_a.engine != self.to
+                    && matches!(own, [DdlToken::Text(_) | DdlToken::Name(_)])
+            }
             _ => false,
         }
     }
@@ -208,30 +285,32 @@ impl SchemaComparison<'_> {
     }
 
     /// The columns as a list for B's statements; `None` if the table lacks one.
-    fn list(&self, table: &Table, columns: &[String]) -> Option<String> {
+    pub fn list(&self, table: &Table, columns: &[String]) -> Option<String> {
         let names = columns.iter().map(|it| Some(name(&table.column(it)?.name, self.to)));
         Some(names.collect::<Option<Vec<_>>>()?.join(", "))
     }
 
     fn unique_keys(&mut self) {
         let SchemaComparison { a, b, to, .. } = *self;
-        for key in a.keys().filter(|key| !b.keys().any(|other| is_same_set(key, other))) {
+        for key in a.keys().filter(|key| !b.keys().any(|other| are_same(key, other))) {
             if let Some(list) = self.list(b, key) {
-                let what = format!("B lacks UNIQUE ({})", key.join(", "));
-                self.report(&what, Some(format!("ADD UNIQUE ({list})")));
+                let fix = self.alter_table(&format!("ADD UNIQUE ({list})"));
+                self.harm("unique", &key.join("+"), &format!("B lacks {}", unique(key)), fix)
+                    .carried_if(true);
             }
         }
-        for key in b.keys().filter(|key| !a.keys().any(|other| is_same_set(key, other))) {
-            self.report(&format!("only B has UNIQUE ({})", key.join(", ")), None);
+        for key in b.keys().filter(|key| !a.keys().any(|other| are_same(key, other))) {
+            self.report(&format!("only B has {}", unique(key)), None);
         }
-        let [own, other] = [a, b].map(|table| Carried::of(table, to).lost_indexes);
-        if own.len() != other.len() {
-            let (side, indexes) = if own.len() > other.len() { ("A", own) } else { ("B", other) };
-            let list = indexes.join("; ");
-            self.report(
-                &format!("{side} has more partial or computed unique indexes: {list}"),
-                None,
-            );
+        let [own, mut other] = [a, b].map(|table| Carried::of(table, to).lost_indexes);
+        self.case_insensitive_keys(&mut other);
+        let more = |side: &str, indexes: &[String]| {
+            format!("{side} has more partial or computed unique indexes: {}", indexes.join("; "))
+        };
+        if own.len() > other.len() {
+            self.harm("unique-index", "", &more("A", &own), None);
+        } else if own.len() < other.len() {
+            self.report(&more("B", &other), None);
         }
     }
 
@@ -243,22 +322,24 @@ impl SchemaComparison<'_> {
             if !self.b.foreign_keys.iter().any(|other| is_same_reference(key, other)) {
                 let referenced =
                     if key.parent_columns.is_empty() { &parent.key } else { &key.parent_columns };
-                let change = self.list(parent, referenced).map(|referenced| {
-                    format!(
+                let fix = self.list(parent, referenced).and_then(|referenced| {
+                    self.alter_table(&format!(
                         "ADD FOREIGN KEY ({columns}) REFERENCES {} ({referenced}){}{}",
                         table_name(&parent.name, self.to),
                         Carried::of(self.a, self.to).actions(key),
                         if self.to == Engine::Postgres { " DEFERRABLE" } else { "" }
-                    )
+                    ))
                 });
-                self.report(&format!("B lacks {}", foreign_key(key)), change);
-            } else if !is_same_set(actions, self.of_b.actions(&key.columns)) {
+                // MySQL can also refer to columns that are no key.
+                let is_possible = parent.keys().any(|it| are_same(it, referenced));
+                let what = format!("B lacks {}", foreign_key(key));
+                self.harm("foreign-key", &key.columns.join("+"), &what, fix)
+                    .carried_if(is_possible);
+            } else if !are_same(actions, self.of_b.actions(&key.columns)) {
                 let [own, other] = [actions, self.of_b.actions(&key.columns)]
                     .map(|it| if it.is_empty() { "no action".to_owned() } else { it.join(" ") });
-                self.report(
-                    &format!("{} has {own} in A, but {other} in B", foreign_key(key)),
-                    None,
-                );
+                let what = format!("{} has {own} in A, but {other} in B", foreign_key(key));
+                self.harm("foreign-key", &key.columns.join("+"), &what, None);
             }
         }
     }
@@ -272,11 +353,15 @@ impl SchemaComparison<'_> {
             // After a rename in A, new parents go to another table than the one that B checks.
             let is_stale = copy_of(&key.parent).is_none()
                 && in_a.iter().any(|own| {
-                    is_same_set(&own.columns, &key.columns) && copy_of(&own.parent).is_some()
+                    are_same(&own.columns, &key.columns) && copy_of(&own.parent).is_some()
                 });
             let advice = if is_stale { "; drop it, because A refers to another table" } else { "" };
-            self.report(&format!("only B has {}{advice}", foreign_key(key)), None).breaks_writes =
-                is_stale;
+            let what = format!("only B has {}{advice}", foreign_key(key));
+            if is_stale || !self.of_b.actions(&key.columns).is_empty() {
+                self.harm("foreign-key", &key.columns.join("+"), &what, None);
+            } else {
+                self.report(&what, None);
+            }
         }
     }
 
@@ -290,8 +375,9 @@ impl SchemaComparison<'_> {
         });
         for own in &in_a {
             if !in_b.iter().any(|other| self.is_same_check(own, other)) {
-                let change = own.1.as_ref().map(|sql| format!("ADD CHECK ({sql})"));
-                self.report(&format!("B lacks CHECK ({})", written(own.0, to)), change);
+                let fix =
+                    own.1.as_ref().and_then(|sql| self.alter_table(&format!("ADD CHECK ({sql})")));
+                self.report(&format!("B lacks CHECK ({})", written(own.0, to)), fix);
             }
         }
         for other in &in_b {
@@ -312,12 +398,45 @@ impl SchemaComparison<'_> {
 /// A condition, and its SQL for B if it can be translated.
 type TranslatedCheck<'t> = (&'t [DdlToken], Option<String>);
 
-fn default_of<'d>(definition: &'d ColumnDefinition, column: &Column) -> Option<&'d [DdlToken]> {
-    definition.default.as_deref().filter(|default| !is_null(default, column))
+/// The column's own default, or else that of its type.
+pub(super) fn default_of(
+    table: &Table,
+    definition: &TableDefinition,
+    column: &Column,
+) -> Option<Vec<DdlToken>> {
+    let of_domain = || {
+        let found =
+            table.details.as_ref()?.types.iter().find(|it| it.declared == column.declared)?;
+        let TypeDefinition::Domain(_, rest) = &found.definition else { return None };
+        let tokens = tokenize(rest.strip_prefix("DEFAULT ")?, Engine::Postgres)?;
+        Some(tokens[..=closing(&tokens, 0)?].to_vec())
+    };
+    // MySQL fills an ENUM that takes no NULL with its first label.
+    let of_enum = || {
+        let is_filled = definition.engine == Engine::Mysql && column.not_null;
+        let labels = column.declared.strip_prefix("enum(").filter(|_| is_filled)?;
+        Some(tokenize(labels, Engine::Mysql)?.get(..1)?.to_vec())
+    };
+    let own = definition.column(&column.name)?.default.clone();
+    own.or_else(of_domain).or_else(of_enum).filter(|default| !is_null(default, column))
 }
 
-fn is_numbered(column: &ColumnDefinition) -> bool {
-    column.is_numbered || column.default.as_deref().is_some_and(is_next_number)
+/// Servers print a time or a document in their own way.
+fn respelled(token: &DdlToken, column: &Column) -> DdlToken {
+    let DdlToken::Text(value) = token else { return token.clone() };
+    DdlToken::Text(match column.kind {
+        Type::Timestamp { .. } | Type::Timestamptz { .. } | Type::Time { .. } => {
+            let time = value.trim_end_matches("+00");
+            let time = time.trim_end_matches('0').strip_suffix('.').unwrap_or(time);
+            time.trim_end_matches(" 00:00:00").to_owned()
+        }
+        Type::Json => value.parse::<serde_json::Value>().map_or(value.clone(), |it| it.to_string()),
+        _ => value.clone(),
+    })
+}
+
+pub(super) fn is_same_literal(own: &str, other: &str) -> bool {
+    own == other || own.parse::<f64>().is_ok_and(|number| other.parse() == Ok(number))
 }
 
 /// Removes letter case and quotes. MySQL also prints brackets and character sets that MariaDB omits.
@@ -331,15 +450,10 @@ fn normalized(tokens: &[DdlToken], engine: Engine) -> Vec<DdlToken> {
     tokens.iter().filter_map(normalize).collect()
 }
 
-fn is_same_set(own: &[String], other: &[String]) -> bool {
-    own.len() == other.len()
-        && own.iter().all(|name| other.iter().any(|it| it.eq_ignore_ascii_case(name)))
-}
-
 /// SQLite's references need not name the parent's columns.
 fn is_same_reference(own: &ForeignKey, other: &ForeignKey) -> bool {
     let is_implicit = own.parent_columns.is_empty() || other.parent_columns.is_empty();
     own.parent.eq_ignore_ascii_case(&other.parent)
-        && is_same_set(&own.columns, &other.columns)
-        && (is_implicit || is_same_set(&own.parent_columns, &other.parent_columns))
+        && are_same(&own.columns, &other.columns)
+        && (is_implicit || are_same(&own.parent_columns, &other.parent_columns))
 }

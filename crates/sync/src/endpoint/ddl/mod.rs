@@ -14,6 +14,7 @@
 
 mod added;
 mod allowlist;
+mod behaviour;
 mod carried;
 mod concession;
 mod condition;
@@ -36,6 +37,8 @@ mod unconstrained;
 pub(crate) use added::AddedColumn;
 pub(crate) use allowlist::own_type;
 pub(crate) use allowlist::{is_standard, standard_declaration};
+#[cfg(feature = "postgres")]
+pub(crate) use behaviour::ON_UPDATE_TRIGGER;
 pub(crate) use carried::Numbering;
 pub(crate) use carried::{Carried, CarriedColumn};
 pub(crate) use concession::{Concession, LENGTHS, is_refusal, refused_table};
@@ -44,14 +47,14 @@ pub(crate) use defaults::DefaultValue;
 use definition::{ACTIONS, Check, ColumnDefinition, TableDefinition, are_same};
 pub(crate) use definition::{ConstraintKind, names_of_checks, source_engine};
 pub use definition::{MYSQL, POSTGRES};
-pub(crate) use differences::{SchemaDifference, numbering_advice, schema_differences};
+pub(crate) use differences::{Effect, SchemaDifference, schema_differences};
 pub(crate) use fidelity::set_fidelity;
 pub(crate) use names::check_names;
 pub use omissions::left_out;
-pub(crate) use omissions::{left_behind, left_out_for_site, left_out_of_added_columns};
+pub(crate) use omissions::{left_out_for_site, left_out_of_added_columns};
 pub(crate) use references::{parent_of, refers_to_key, resolve_references};
 pub(crate) use special_index::SpecialIndex;
-pub(crate) use structure::{shared_column, structure_of, widen};
+pub(crate) use structure::{constant_defaults, default_test, shared_column, structure_of, widen};
 pub(crate) use tokens::{name as quoted_name, table_name};
 pub(crate) use types::{
     is_text_in_sqlite, label_statements, missing_labels, required_types, type_statements,

@@ -81,42 +81,6 @@ fn lost_names(table: &Table, to: Engine) -> Option<String> {
     (!names.is_empty()).then(|| format!("the names of the constraints {}", names.join(", ")))
 }
 
-/// The features of A's table that its copy lacks, and that [`schema_differences`](super::schema_differences) does not
-/// compare. Both tables need their DDL.
-pub(crate) fn left_behind(a: &Table, b: &Table) -> Vec<String> {
-    let features = |table: &Table| {
-        let definition = TableDefinition::of(table);
-        let mut features = [never_copied(table), never_translated(table)].concat();
-        for column in &table.columns {
-            let own = definition.as_ref().and_then(|it| it.column(&column.name));
-            if own.is_some_and(|it| it.is_touched) {
-                features.push(format!("ON UPDATE CURRENT_TIMESTAMP of {}", column.name));
-            }
-            if column.folds_case && !column.declared.ends_with("_bin")
-                || own.is_some_and(|it| it.folds_case)
-            {
-                features.push(format!("the case-insensitive collation of {}", column.name));
-            }
-        }
-        features
-    };
-    let in_b = features(b);
-    let mut lacking = features(a);
-    lacking.retain(|feature| !in_b.contains(feature));
-    if let Some((from, to)) = source_engine(a).zip(source_engine(b)) {
-        let differs = |column: &&Column| {
-            b.column(&column.name).is_some_and(|copy| copy.declared != column.declared)
-        };
-        for column in
-            a.columns.iter().filter(differs).filter(|column| has_lost_its_type(column, from, to))
-        {
-            let declared = column.declared.split(" COLLATE ").next().unwrap_or_default();
-            lacking.push(format!("the type {declared} of {}", column.name));
-        }
-    }
-    lacking.into_iter().map(|feature| format!("{}: {feature}", a.name)).collect()
-}
-
 /// The same for a table that sites share. The note suggests no statements, because A's would lack the site column.
 pub(crate) fn left_out_for_site(table: &Table, to: Engine) -> Option<String> {
     let mut features = of_columns(table, to, true);
@@ -225,13 +189,13 @@ fn listed(what: &str, table: &Table, test: impl Fn(&Column) -> bool) -> Option<S
 }
 
 fn never_copied(table: &Table) -> Vec<String> {
-    let triggers = table.triggers.iter().filter(|name| !name.starts_with("_syncline_"));
-    let mut features: Vec<String> = triggers.map(|name| format!("the trigger {name}")).collect();
+    let mut features: Vec<String> =
+        table.user_triggers().map(|name| format!("the trigger {name}")).collect();
     features.extend(table.details.iter().flat_map(|details| details.unsupported.clone()));
     features
 }
 
-fn never_translated(table: &Table) -> Vec<String> {
+pub(super) fn never_translated(table: &Table) -> Vec<String> {
     let Some(from) = source_engine(table) else { return Vec::new() };
     let Some(tokens) = tokenize(&table.made_by[0], from) else {
         return vec!["defaults, checks and referential actions, because the table's definition could not be parsed".into()];

@@ -7,10 +7,14 @@
 //! The first site creates the table for all the others, which may hold other values, or run an older schema. So the
 //! types are wide, and only the primary key is NOT NULL.
 
+use syncline_base::change::Value;
+
 use super::super::table::{Index, IndexColumn, TableDetails};
 use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::allowlist::{is_simple_postgres_type, is_standard, standard_declaration};
-use super::tokens::name;
+use super::defaults::{DefaultValue, constant};
+use super::differences::{default_of, is_same_literal};
+use super::tokens::{name, text};
 use super::{MYSQL, POSTGRES, TableDefinition, source_engine};
 
 /// MySQL gives a text column in a key this many characters by default.
@@ -119,6 +123,38 @@ pub(crate) fn shared_column(column: &Column, from: Option<Engine>, to: Engine) -
         shared.declared.clone_from(&column.declared);
     }
     shared
+}
+
+fn constant_default(table: &Table, column: &Column) -> Option<String> {
+    let default = default_of(table, &TableDefinition::of(table)?, column)?;
+    match constant(&default, column, Engine::Sqlite)? {
+        DefaultValue::Literal(sql) => Some(sql),
+        DefaultValue::Expression(_) => None,
+    }
+}
+
+/// A definition of a central table that has nothing but these columns' constant defaults. It is parsed, but never run.
+pub(crate) fn constant_defaults(table: &Table, columns: &[Column]) -> String {
+    let clause = |column: &Column| {
+        let default = constant_default(table, column)?;
+        Some(format!("{} DEFAULT {default}", name(&column.name, Engine::Sqlite)))
+    };
+    format!("({})", Vec::from_iter(columns.iter().filter_map(clause)).join(", "))
+}
+
+/// A test for whether a value is NULL, or the column's constant default.
+pub(crate) fn default_test(table: &Table, column: &Column) -> impl Fn(&Value) -> bool + use<> {
+    let default = constant_default(table, column);
+    move |value| match (value, &default) {
+        (Value::Null, _) => true,
+        (Value::Integer(own), Some(sql)) => is_same_literal(&own.to_string(), sql),
+        (Value::Real(own), Some(sql)) => is_same_literal(&own.to_string(), sql),
+        // A decimal is text too.
+        (Value::Text(own), Some(sql)) => {
+            text(own, Engine::Sqlite) == *sql || is_same_literal(own, sql)
+        }
+        _ => false,
+    }
 }
 
 /// A definition that tells `Carried` which foreign keys cascade, and nothing else. It is parsed, but never run.

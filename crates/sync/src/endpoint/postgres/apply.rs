@@ -30,6 +30,7 @@ use super::read::{RowLocation, TableReader, tid};
 use super::relation::{IncomingKey, Planned, Relation};
 use super::session::{SyncSession, quote};
 use super::{encode, locks, sequences};
+use crate::endpoint::ddl::ON_UPDATE_TRIGGER;
 use crate::endpoint::table::list;
 use crate::endpoint::{Applied, Batch, Key, OnDelete, Plan, Row};
 
@@ -320,13 +321,18 @@ impl BatchWriter<'_> {
     }
 
     fn update(&mut self, columns: &[Planned<'_>], changes: &[RowUpdate]) -> Result<()> {
-        let places = changed(changes);
+        let mut places = changed(changes);
         if places.iter().any(|place| columns[*place].1.identity) {
             // Such a column takes a value only with a whole row.
             return self.put_back(columns, changes);
         }
         if places.is_empty() {
             return Ok(());
+        }
+        // Our stand-in for MySQL's ON UPDATE changes a timestamp that the statement does not assign.
+        if self.relation.table.triggers.iter().any(|name| name.starts_with(ON_UPDATE_TRIGGER)) {
+            let is_stored = |at: &usize| *at >= self.batch.plan.key && !columns[*at].1.identity;
+            places = (0..columns.len()).filter(|at| places.contains(at) || is_stored(at)).collect();
         }
         let set = places.iter().enumerate().map(|(i, place)| {
             let (column, storage) = columns[*place];

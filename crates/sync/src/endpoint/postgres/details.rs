@@ -1,12 +1,15 @@
-//! Describes a table's plain indexes, and the features that `--create` does not copy.
+//! Describes a table's plain indexes, triggers and policies, and the features that `--create` does not copy.
 
 use std::collections::HashMap;
 
 use syncline_base::error::Result;
 
+use super::catalogue_sql::qualified;
 use super::describe::unless_dropped;
 use super::session::SyncSession;
-use crate::endpoint::table::{Index, IndexColumn, TableDetails, TypeDefinition, UserType};
+use crate::endpoint::table::{
+    Index, IndexColumn, RowSecurity, TableDetails, Trigger, TypeDefinition, UserType,
+};
 
 /// Each query returns a table's OID and the description of one feature.
 const UNSUPPORTED: [&str; 19] = [
@@ -80,7 +83,58 @@ pub(super) fn details(session: &mut SyncSession, oids: &str) -> Result<HashMap<u
             parts.map(|(name, options)| IndexColumn { name, is_descending: options != 0 });
         details.indexes.push(Index { name: row.get(1), columns: columns.collect() });
     }
+    for row in session.rows(&triggers(oids))? {
+        let trigger = Trigger { name: row.get(1), disable: row.get(2), on_update: row.get(3) };
+        tables.entry(row.get(0)).or_default().triggers.push(trigger);
+    }
+    for row in session.rows(&policies(oids))? {
+        let security = &mut tables.entry(row.get(0)).or_default().row_security;
+        let security =
+            security.get_or_insert(RowSecurity { is_forced: row.get(1), policies: Vec::new() });
+        security.policies.extend(row.get::<_, Option<String>>(2).zip(row.get(3)));
+    }
     Ok(tables)
+}
+
+/// A partition's triggers count for its table. In `tgtype`, the bits 4, 8 and 16 are INSERT, DELETE and UPDATE.
+///
+/// A trigger only maintains a full-text index if it is PostgreSQL's own for that, or if it runs no statement that writes,
+/// and assigns only to columns of the type `tsvector`.
+fn triggers(oids: &str) -> String {
+    let table = qualified("t.tgrelid");
+    format!(
+        r#"SELECT root, tgname::text,
+            CASE WHEN tgtype & 28 <> 0 AND NOT is_full_text AND tgname !~ '^_syncline_' AND tgenabled::text IN ('A',
+                    CASE current_setting('session_replication_role') WHEN 'replica' THEN 'R' ELSE 'O' END)
+                THEN format('ALTER TABLE %s DISABLE TRIGGER %I', {table}, tgname) END,
+            ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = tgrelid AND attnum > 0
+                AND tgtype & 16 <> 0 AND tgenabled IN ('O', 'A')
+                AND (lower(attname) = ANY (regexp_split_to_array(lower(words), '\W+')) OR strpos(words, '"' || attname || '"') > 0))
+        FROM pg_trigger t JOIN pg_proc p ON p.oid = tgfoid,
+        LATERAL (SELECT coalesce(pg_partition_root(tgrelid)::oid, tgrelid) AS root,
+            prosrc || ' ' || replace(encode(tgargs, 'escape'), '\000', ' ') AS words,
+            regexp_replace(prosrc, $$'[^']*'|--[^\n]*|/\*([^*]|\*[^/])*\*/$$, '', 'g') AS code) source,
+        LATERAL (SELECT proname ~ '^tsvector_update_trigger' OR coalesce(bool_and(coalesce(atttypid = 'tsvector'::regtype, false)), false)
+                AND code !~* '\m(insert|update|delete|merge|truncate|execute|perform|call|into)\M' AS is_full_text
+            FROM regexp_matches(code, '(?:;|\m(?:begin|then|else|loop))\s*new\."?(\w+)"?\s*:?=', 'gi') assigned
+            LEFT JOIN pg_attribute ON attrelid = tgrelid AND lower(attname) = lower(assigned[1])) kind
+        WHERE root IN ({oids}) AND NOT tgisinternal AND (root = tgrelid OR NOT EXISTS
+            (SELECT FROM pg_trigger own WHERE own.tgrelid = root AND own.tgname = t.tgname))
+        ORDER BY 1, 2, 3"#
+    )
+}
+
+/// A table with row-level security and no policy has one row, without a policy's name.
+fn policies(oids: &str) -> String {
+    format!(
+        "SELECT c.oid, c.relforcerowsecurity, policyname::text, \
+            concat('AS ', permissive, ' FOR ', cmd, ' TO ', \
+                (SELECT string_agg(quote_ident(it), ', ' ORDER BY it) FROM unnest(roles) it), \
+                ' USING (' || qual || ')', ' WITH CHECK (' || with_check || ')') \
+         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+         LEFT JOIN pg_policies ON schemaname = n.nspname AND tablename = c.relname \
+         WHERE c.oid IN ({oids}) AND c.relrowsecurity ORDER BY 1, 3"
+    )
 }
 
 /// The user-defined types that the tables' columns or their arrays' elements have.

@@ -458,6 +458,20 @@ impl Endpoint for PostgresEndpoint {
         Ok(rows.iter().map(|row| row.get(0)).collect())
     }
 
+    fn large_objects(&mut self, with_hashes: bool) -> Result<super::LargeObjects> {
+        // An object can exceed the limit of a value, so it is hashed in pieces of 16 MiB, up to the first empty one.
+        let rows = self.session()?.rows(&format!(
+            "SELECT m.oid, CASE WHEN {with_hashes} AND (pg_has_role(lomowner, 'USAGE') OR EXISTS (SELECT FROM aclexplode(lomacl) \
+                    WHERE privilege_type = 'SELECT' AND (grantee = 0 OR pg_has_role(grantee, 'USAGE')))) \
+                THEN (WITH RECURSIVE piece(n, hash) AS (SELECT 0::int8, NULL::bytea \
+                        UNION ALL SELECT n + 1, sha256(lo_get(m.oid, n << 24, 1 << 24)) FROM piece \
+                        WHERE hash IS DISTINCT FROM sha256('')) \
+                    SELECT encode(sha256(string_agg(hash, '' ORDER BY n)), 'hex') FROM piece) END \
+             FROM pg_largeobject_metadata m"
+        ))?;
+        Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+    }
+
     fn drop_order_indexes(&mut self, tables: &[String]) -> Result<()> {
         let relations = describe::relations(self.session()?, None)?;
         let oids = relations

@@ -9,6 +9,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
 use super::{Site, SiteScope, catalogue, create, marks, schema};
+use crate::endpoint::ddl::constant_defaults;
 use crate::endpoint::identity::DatabaseIdentity;
 use crate::endpoint::registry::{self, RegistryReply, RegistryRequest};
 use crate::endpoint::table::is_meant;
@@ -166,6 +167,21 @@ impl Endpoint for SiteView<'_> {
     fn tables(&mut self) -> Result<Vec<Table>> {
         let tables = self.inner.tables()?.into_iter();
         Ok(tables.filter_map(|table| without_site_column(table, &self.site)).collect())
+    }
+
+    /// A site learns only the constant defaults, which it would also see in a row that it inserts.
+    fn detailed(&mut self, mut tables: Vec<Table>) -> Result<Vec<Table>> {
+        for own in self.inner.tables()? {
+            let Some(table) = tables.iter_mut().find(|table| table.name == own.name) else {
+                continue;
+            };
+            let Some(shown) = without_site_column(own.clone(), &self.site) else { continue };
+            // Without columns, the endpoint scans no rows.
+            let detailed = self.inner.detailed(vec![Table { columns: Vec::new(), ..own }])?;
+            table.made_by =
+                detailed.iter().map(|it| constant_defaults(it, &shown.columns)).collect();
+        }
+        Ok(tables)
     }
 
     fn skipped(&mut self) -> Result<Vec<Skipped>> {

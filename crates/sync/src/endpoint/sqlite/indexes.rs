@@ -1,16 +1,21 @@
-//! Describes the indexes of a SQLite table that are not unique.
+//! Describes a SQLite table's triggers, and its indexes that are not unique.
 
 use rusqlite::Connection;
 use syncline_base::error::Result;
 
 use super::catalogue;
 use super::describe::rows;
-use crate::endpoint::table::{Index, IndexColumn, TableDetails};
+use super::schema_text::LossySql;
+use crate::endpoint::Engine;
+use crate::endpoint::ddl::tokens::{DdlToken, tokenize};
+use crate::endpoint::table::{Index, IndexColumn, TableDetails, Trigger};
 
 const INDEXES: &str = "SELECT name, partial FROM pragma_index_list(?) \
     WHERE NOT \"unique\" AND name NOT GLOB '_syncline_*' ORDER BY name";
 const COLUMNS: &str =
     "SELECT name, \"desc\", upper(coll) FROM pragma_index_xinfo(?) WHERE key ORDER BY seqno";
+const TRIGGERS: &str =
+    "SELECT name, sql FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ? COLLATE NOCASE";
 
 pub(super) fn details(connection: &Connection, table: &str) -> Result<TableDetails> {
     let mut details = TableDetails::default();
@@ -30,6 +35,13 @@ pub(super) fn details(connection: &Connection, table: &str) -> Result<TableDetai
             }
             _ => details.unsupported.push(format!("an index ({sql})")),
         }
+    }
+    for (name, sql) in rows::<(LossySql, LossySql)>(connection, TRIGGERS, &[table])? {
+        let tokens = tokenize(&sql.sql, Engine::Sqlite).unwrap_or_default();
+        let is_on_update = tokens.iter().take_while(|it| !it.is("ON")).any(|it| it.is("UPDATE"));
+        let assigned = tokens.windows(2).filter(|it| is_on_update && it[1] == DdlToken::Sign("="));
+        let on_update = assigned.filter_map(|it| it[0].name()).map(String::from).collect();
+        details.triggers.push(Trigger { name: name.sql, disable: None, on_update });
     }
     Ok(details)
 }

@@ -175,19 +175,18 @@ impl LogObserver for Printer {
         for counter in &finished.counters {
             print_line(format_args!("{} continues at {}", printable(&counter.name), counter.next))?;
         }
-        if !finished.schema_differences.is_empty() {
-            print_line(
+        for (title, lines) in [
+            ("--create has corrected these differences:", &finished.carried_over),
+            (
                 "B's schema differs from A's; review this before you start the application:",
-            )?;
-        }
-        for difference in &finished.schema_differences {
-            print_line(format_args!("  {}", printable(difference)))?;
-        }
-        if !finished.not_carried_over.is_empty() {
-            print_line("B lacks these parts of A's tables:")?;
-        }
-        for feature in &finished.not_carried_over {
-            print_line(format_args!("  {}", printable(feature)))?;
+                &finished.schema_differences,
+            ),
+            ("B lacks these parts of A's tables:", &finished.not_carried_over),
+        ] {
+            if !lines.is_empty() {
+                print_line(title)?;
+            }
+            lines.iter().try_for_each(|line| print_line(format_args!("  {}", printable(line))))?;
         }
         let limits = if self.is_partial { " in the named rows and columns" } else { "" };
         print_line(format_args!(

@@ -375,21 +375,14 @@ impl Watch for PostgresWatch {
     }
 
     fn left_behind(&mut self) -> Result<Vec<String>> {
-        let mut warnings = Vec::new();
-        if !self.log.session.rows("SELECT 1 FROM pg_largeobject_metadata LIMIT 1")?.is_empty() {
-            warnings.push("A has large objects, which Syncline does not copy; copy them before you switch to B".to_owned());
-        }
         let routines = self.log.session.rows(
             "SELECT DISTINCT p.oid::regproc::text FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace \
              WHERE n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' AND proname !~ '^_syncline' \
                 AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_proc'::regclass AND objid = p.oid \
                     AND deptype IN ('e', 'i')) ORDER BY 1",
         )?;
-        warnings.extend(not_copied(
-            "functions and procedures",
-            routines.iter().map(|row| row.get(0)).collect(),
-        ));
-        Ok(warnings)
+        let names = routines.iter().map(|row| row.get(0)).collect();
+        Ok(Vec::from_iter(not_copied("functions and procedures", names)))
     }
 
     fn release(&mut self) -> Result<()> {

@@ -1,0 +1,255 @@
+//! Compares what a table does beyond its columns and constraints: triggers, `ON UPDATE`, row-level security, collations,
+//! and the features that `--create` leaves out.
+//!
+//! Left out: what a trigger does. It only needs a counterpart of its name. And a key that ignores accents only needs one
+//! that ignores case.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::super::table::RowSecurity;
+use super::super::{Column, Engine, Table, Type};
+use super::TableDefinition;
+use super::allowlist::has_lost_its_type;
+use super::defaults::{DefaultOutcome, DefaultValue, default_for};
+use super::differences::{Effect, SchemaComparison};
+use super::omissions::{never_translated, unique};
+use super::tokens::{DdlToken, name, table_name, text, tokenize};
+use super::types::is_harmless_in;
+
+/// What the names of the triggers that stand in for `ON UPDATE CURRENT_TIMESTAMP` begin with.
+pub(crate) const ON_UPDATE_TRIGGER: &str = "_syncline_on_update_";
+
+/// The features without which B would store, delete or show other rows, by the beginnings of their descriptions.
+const HARMFUL: [(&str, &str); 9] = [
+    ("EXCLUDE ", "exclusion"),
+    ("WITHOUT OVERLAPS", "exclusion"),
+    ("NULLS NOT DISTINCT", "unique-index"),
+    ("ON CONFLICT", "on-conflict"),
+    ("INHERITS", "inheritance"),
+    ("WITH SYSTEM VERSIONING", "versioning"),
+    ("the rule ", "rule"),
+    ("the column list in ON DELETE", "foreign-key"),
+    ("the sharing of the sequence", "default"),
+];
+
+impl SchemaComparison<'_> {
+    pub fn behaviour(&mut self) {
+        self.triggers();
+        self.touched_columns();
+        self.row_security();
+        self.features();
+    }
+
+    fn triggers(&mut self) {
+        let SchemaComparison { a, b, to, .. } = *self;
+        for own in a.user_triggers() {
+            if b.triggers.iter().any(|other| other.eq_ignore_ascii_case(own)) {
+                continue;
+            }
+            let is_disabled = b.described_triggers().iter().any(|other| other.name == *own);
+            let fix = self.alter_table(&format!("ENABLE TRIGGER {}", name(own, to)));
+            let what =
+                format!("B lacks the trigger {own}, which must not run there before the cut-over");
+            self.harm("trigger", own, &what, fix.filter(|_| is_disabled)).carried_if(true);
+        }
+    }
+
+    /// MySQL's `ON UPDATE CURRENT_TIMESTAMP`, for which a trigger can stand in.
+    fn touched_columns(&mut self) {
+        let SchemaComparison { a, b, of_a, of_b, .. } = *self;
+        for column in &a.columns {
+            let Some(copy) = b.column(&column.name) else { continue };
+            let own = &column.name;
+            let has_clause = |it: &TableDefinition| it.column(own).is_some_and(|it| it.is_touched);
+            let has_trigger = |table: &Table| {
+                let mut columns = table.described_triggers().iter().flat_map(|it| &it.on_update);
+                columns.any(|it| it.eq_ignore_ascii_case(own))
+            };
+            let clause = format!("ON UPDATE CURRENT_TIMESTAMP of {own}");
+            if has_clause(of_a) && !has_clause(of_b) && !has_trigger(b) {
+                let fix = self.touch_statements(copy);
+                self.harm("on-update", own, &format!("B lacks {clause}"), fix).carried_if(true);
+            } else if has_clause(of_b) && !has_clause(of_a) && !has_trigger(a) {
+                self.harm("on-update", own, &format!("only B has {clause}"), None);
+            }
+        }
+    }
+
+    /// Triggers for PostgreSQL. As in MySQL, the column keeps its value if the row does not change, or if the statement
+    /// assigns to the column, as those of a sync do. Only a trigger of its own can tell the latter, and that one runs first.
+    fn touch_statements(&self, column: &Column) -> Option<String> {
+        let to = Some(self.to).filter(|to| *to == Engine::Postgres)?;
+        let now = [DdlToken::Word("current_timestamp".into())];
+        let DefaultOutcome::Value(DefaultValue::Expression(now)) =
+            default_for(&now, column, Engine::Mysql, to)
+        else {
+            return None;
+        };
+        let hash = xxh3_64(format!("{}.{}", self.b.name, column.name).as_bytes());
+        let function = format!("{ON_UPDATE_TRIGGER}{hash:016x}");
+        let table = table_name(&self.b.name, to);
+        let own = syncline_base::change::quoted(&column.name);
+        let body = format!(
+            "BEGIN IF TG_NARGS = 0 AND current_setting('syncline.assigned', true) IS DISTINCT FROM 'on' AND NEW *<> OLD \
+             THEN NEW.{own} := {now}; END IF; \
+             PERFORM set_config('syncline.assigned', CASE TG_NARGS WHEN 0 THEN 'off' ELSE 'on' END, true); RETURN NEW; END"
+        );
+        let rest = format!(
+            "ON {table} FOR EACH ROW WHEN (NEW.{own} IS NOT DISTINCT FROM OLD.{own}) EXECUTE FUNCTION {function}"
+        );
+        Some(format!(
+            "CREATE OR REPLACE FUNCTION {function}() RETURNS trigger LANGUAGE plpgsql AS {}; \
+             CREATE TRIGGER {function}_1 BEFORE UPDATE OF {own} {rest}('assigned'); \
+             CREATE TRIGGER {function}_2 BEFORE UPDATE {rest}()",
+            text(&body, to)
+        ))
+    }
+
+    /// Policies are matched by what they say, not by their names.
+    fn row_security(&mut self) {
+        let SchemaComparison { a, b, to, .. } = *self;
+        let [own, other] = [a, b].map(|table| table.details.as_ref()?.row_security.as_ref());
+        let Some(own) = own else { return };
+        if to != Engine::Postgres {
+            self.harm("row-security", "", &format!("{to} has no row-level security"), None);
+            return;
+        }
+        let table = table_name(&b.name, to);
+        let mut fixes = Vec::new();
+        let none = RowSecurity::default();
+        let in_b = other.unwrap_or(&none);
+        let lacks =
+            |side: &RowSecurity, clauses: &str| side.policies.iter().all(|it| it.1 != clauses);
+        for (policy, _) in in_b.policies.iter().filter(|it| lacks(own, &it.1)) {
+            fixes.push(format!("DROP POLICY {} ON {table}", name(policy, to)));
+        }
+        let mut is_safe = fixes.is_empty();
+        for (policy, clauses) in own.policies.iter().filter(|it| lacks(in_b, &it.1)) {
+            is_safe &= is_harmless_policy(a, clauses);
+            fixes.push(format!("CREATE POLICY {} ON {table} {clauses}", name(policy, to)));
+        }
+        if other.is_none() {
+            fixes.extend(self.alter_table("ENABLE ROW LEVEL SECURITY"));
+        }
+        if own.is_forced && !in_b.is_forced {
+            fixes.extend(self.alter_table("FORCE ROW LEVEL SECURITY"));
+        }
+        if !fixes.is_empty() {
+            let fix = Some(fixes.join("; "));
+            self.harm("row-security", "", "B lacks A's row-level security", fix)
+                .carried_if(is_safe);
+        }
+    }
+
+    /// Removes those of B's computed unique `indexes` that stand in for a key of A.
+    pub fn case_insensitive_keys(&mut self, indexes: &mut Vec<String>) {
+        let SchemaComparison { a, b, of_a, of_b, to, .. } = *self;
+        let is_lost = |own: &&String| {
+            // The values of an ENUM are spelled like its labels.
+            let is_free = |it: &&Column| {
+                !it.declared.starts_with("enum(") && !it.declared.starts_with("set(")
+            };
+            let is_text = |it: &Column| matches!(it.kind, Type::Text { .. } | Type::Stored);
+            a.column(own).filter(is_free).is_some_and(|it| ignores_case(it, of_a))
+                && b.column(own).is_some_and(|it| is_text(it) && !ignores_case(it, of_b))
+        };
+        for key in a.keys().filter(|key| key.iter().all(|it| b.column(it).is_some())) {
+            let lost: Vec<&String> = key.iter().filter(is_lost).collect();
+            if lost.is_empty() {
+                continue;
+            }
+            if let Some(at) = indexes.iter().position(|sql| self.folds(sql, key, lost.len())) {
+                indexes.remove(at);
+                continue;
+            }
+            // SQLite's NOCASE knows only ASCII, and B must not become stricter.
+            let is_ascii = of_a.engine == Engine::Sqlite && to == Engine::Postgres;
+            let collate = if is_ascii { " COLLATE \"C\"" } else { "" };
+            let part = |own: &String| {
+                let named = self.list(b, std::slice::from_ref(own)).unwrap_or_default();
+                if lost.contains(&own) { format!("lower({named}{collate})") } else { named }
+            };
+            let parts = key.iter().map(part).collect::<Vec<_>>().join(", ");
+            let table = table_name(&b.name, to);
+            let fix = match to {
+                Engine::Postgres => Some(format!("CREATE UNIQUE INDEX ON {table} ({parts})")),
+                Engine::Sqlite => {
+                    let index = name(&format!("{}_{}_lower", b.name, key.join("_")), to);
+                    Some(format!("CREATE UNIQUE INDEX {index} ON {table} ({parts})"))
+                }
+                Engine::Mysql => None,
+            };
+            // Other collations that call different texts equal need not ignore case.
+            let is_known = |own: &&String| match of_a.engine {
+                Engine::Mysql => true,
+                Engine::Postgres => a.column(own).is_some_and(|it| it.declared.ends_with("citext")),
+                Engine::Sqlite => a.made_by.concat().to_ascii_uppercase().contains("NOCASE"),
+            };
+            let what = format!("{} ignores case only in A", unique(key));
+            self.harm("case", &key.join("+"), &what, fix).carried_if(lost.iter().all(is_known));
+        }
+    }
+
+    /// Whether B's index covers all rows and exactly these columns, and folds the case of at least `count` of them.
+    fn folds(&self, index: &str, key: &[String], count: usize) -> bool {
+        let tokens = tokenize(index, self.to).unwrap_or_default();
+        let start = tokens.iter().position(|it| *it == DdlToken::Sign("(")).unwrap_or_default();
+        // PostgreSQL prints casts, whose types may be spelled like columns.
+        let parts = tokens[start..].windows(2).filter(|it| it[0] != DdlToken::Sign("::"));
+        let names: Vec<&str> = parts.filter_map(|it| it[1].name()).collect();
+        let uses = |word: &str| names.iter().filter(|it| it.eq_ignore_ascii_case(word)).count();
+        let is_in_key = |own: &str| key.iter().any(|it| it.eq_ignore_ascii_case(own));
+        uses("lower") + uses("upper") + uses("casefold") >= count
+            && !tokens.iter().any(|it| it.is("WHERE"))
+            && self.b.columns.iter().all(|it| (uses(&it.name) > 0) == is_in_key(&it.name))
+    }
+
+    fn features(&mut self) {
+        let SchemaComparison { a, b, of_a, of_b, to, .. } = *self;
+        let [mut lacking, in_b] = [a, b].map(|table| {
+            let unsupported = table.details.iter().flat_map(|it| it.unsupported.clone());
+            unsupported.chain(never_translated(table)).collect::<Vec<_>>()
+        });
+        lacking.retain(|feature| !in_b.contains(feature) && feature != "row-level security");
+        for column in &a.columns {
+            let Some(copy) = b.column(&column.name) else { continue };
+            if ignores_case(column, of_a) && !ignores_case(copy, of_b) {
+                lacking.push(format!("the case-insensitive collation of {}", column.name));
+            }
+            if copy.declared != column.declared && has_lost_its_type(column, of_a.engine, to) {
+                let declared = column.declared.split(" COLLATE ").next().unwrap_or_default();
+                lacking.push(format!("the type {declared} of {}", column.name));
+            }
+        }
+        for feature in lacking {
+            match HARMFUL.iter().find(|(start, _)| feature.starts_with(start)) {
+                Some((_, kind)) => _ = self.harm(kind, "", &format!("B lacks {feature}"), None),
+                None => self.report(&feature, None).effect = Effect::Omission,
+            }
+        }
+    }
+}
+
+/// MySQL's other collations count as folding because they ignore trailing spaces.
+fn ignores_case(column: &Column, definition: &TableDefinition) -> bool {
+    match definition.engine {
+        Engine::Mysql => column.folds_case && column.declared.ends_with("_ci"),
+        Engine::Postgres | Engine::Sqlite => {
+            column.folds_case || definition.column(&column.name).is_some_and(|it| it.folds_case)
+        }
+    }
+}
+
+/// Policies usually ask who the user is, which other expressions may not.
+fn is_harmless_policy(table: &Table, clauses: &str) -> bool {
+    let may_precede_bracket = |token: &DdlToken| {
+        ["USING", "CHECK", "current_setting", "pg_has_role"].iter().any(|it| token.is(it))
+    };
+    tokenize(clauses, Engine::Postgres).is_some_and(|mut tokens| {
+        tokens
+            .iter_mut()
+            .filter(|it| may_precede_bracket(it))
+            .for_each(|it| *it = DdlToken::Sign(","));
+        is_harmless_in(table, &tokens)
+    })
+}
