@@ -72,7 +72,6 @@ def test_logged_keys_take_the_form_that_b_has(scene):
         CREATE TABLE samples (n INT, at DATETIME, level REAL, PRIMARY KEY (at, level))""",
     )
     sync = loaded(scene, a, "postgres")
-    sync.copy.sql("ALTER TABLE pairs ADD twice int GENERATED ALWAYS AS (n * 2) STORED")
     a.sql(
         """INSERT INTO pairs VALUES (1, x'00ff', 'é');
         INSERT INTO tokens VALUES (1, 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11');

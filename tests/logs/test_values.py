@@ -213,3 +213,20 @@ def test_durations_are_microseconds_beside_an_integer(scene, engine):
     back = scene.database("postgres", "CREATE TABLE t (id int PRIMARY KEY, span interval)")
     scene.run("sync", b, back)
     assert back.rows("t") == a.rows("t")
+
+
+def test_a_log_and_its_cut_over_take_nanoseconds(scene):
+    a = scene.database("node", "CREATE TABLE t (at datetime NOT NULL PRIMARY KEY, n int)")
+    b = scene.database("postgres")
+    sync = scene.follow(a, b, "--create")
+    sync.wait_for('"following"')
+    a.sql("INSERT INTO t VALUES ('2024-01-01 02:00:00.123456789 +0200 CEST', 1)")
+    wait_until("B has the row", lambda: b.sql("SELECT at::text FROM t") == [("2024-01-01 00:00:00.123456",)])
+    assert sync.stop() == 0
+    assert "times to the microsecond only in t.at" in scene.run("sync", a, b, "--finish").stdout
+
+
+def test_advice_keeps_the_default_of_an_instant_in_utc(scene):
+    a = scene.database("postgres", "CREATE TABLE t (id int PRIMARY KEY, at timestamptz DEFAULT now())")
+    sync = scene.follow(a, scene.database("mariadb", "CREATE TABLE t (id int PRIMARY KEY, at datetime)"))
+    wait_until("the statement is printed", lambda: "SET DEFAULT (utc_timestamp(0))" in sync.output())

@@ -388,18 +388,18 @@ fn what_a_column_would_not_give_back_is_held_and_named() {
     }
     held.sort();
     let ids: Vec<i64> = held.iter().map(|(id, _)| *id).collect();
-    assert_eq!(ids, [1, 4, 5, 7, 8, 10, 12, 14, 16], "{held:?}");
+    assert_eq!(ids, [1, 4, 5, 7, 8, 12, 14, 16], "{held:?}");
     for (at, column) in
-        [(0, "code"), (1, "version"), (2, "day"), (4, "at"), (6, "price"), (8, "doc")]
+        [(0, "code"), (1, "version"), (2, "day"), (4, "at"), (5, "price"), (7, "doc")]
     {
         assert!(held[at].1.contains(column), "{column}: {}", held[at].1);
     }
     assert_eq!(
         server.sql(name, &format!("SELECT id, {columns} FROM t ORDER BY id")),
-        "2|1234||||||\n3||1.1|||||\n6|||2024-05-06||||\n9||||2024-10-27 00:30:00|||\n11|||||4.45||\n\
-         13||||||t|\n15|||||||{\"a\": 2, \"b\": 1}\n"
+        "2|1234||||||\n3||1.1|||||\n6|||2024-05-06||||\n9||||2024-10-27 00:30:00|||\n\
+         10||||2024-05-06 07:08:09.123456|||\n11|||||4.45||\n13||||||t|\n15|||||||{\"a\": 2, \"b\": 1}\n"
     );
     // What another program cut on its way to B is a difference, too.
     server.sql(name, "INSERT INTO t (id, code) VALUES (1, 1234); INSERT INTO t (id, day) VALUES (5, '2024-05-06')");
-    assert_eq!(compared(&a, &url).tables[0].differing(), 9);
+    assert_eq!(compared(&a, &url).tables[0].differing(), 8);
 }

@@ -237,12 +237,14 @@ impl SchemaComparison<'_> {
             (None, None) => return,
             (Some(own), Some(other)) if self.is_same_default(own, other, copy) => return,
             (None, Some(_)) => self.alter(copy, "DROP DEFAULT"),
-            (Some(own), _) => match default_for(own, copy, self.of_a.engine, self.to) {
-                DefaultOutcome::Value(
-                    DefaultValue::Literal(sql) | DefaultValue::Expression(sql),
-                ) => self.alter(copy, &format!("SET DEFAULT ({sql})")),
-                DefaultOutcome::Nothing | DefaultOutcome::Lost => None,
-            },
+            (Some(own), _) => {
+                match default_for(own, copy, self.clock_engine(column, copy), self.to) {
+                    DefaultOutcome::Value(
+                        DefaultValue::Literal(sql) | DefaultValue::Expression(sql),
+                    ) => self.alter(copy, &format!("SET DEFAULT ({sql})")),
+                    DefaultOutcome::Nothing | DefaultOutcome::Lost => None,
+                }
+            }
         };
         let [shown_a, shown_b] = [&own, &other]
             .map(|it| it.as_ref().map_or("none".to_owned(), |it| written(it, self.to)));
@@ -252,6 +254,14 @@ impl SchemaComparison<'_> {
             self.report(&what, fix);
         } else {
             self.harm("default", &column.name, &what, fix).carried_if(other.is_none());
+        }
+    }
+
+    /// A's engine, or SQLite if `copy` keeps A's instants without their zone. Those are in UTC, like SQLite's clock.
+    fn clock_engine(&self, column: &Column, copy: &Column) -> Engine {
+        match (column.kind, copy.kind) {
+            (Type::Timestamptz { .. }, Type::Timestamp { .. }) => Engine::Sqlite,
+            _ => self.of_a.engine,
         }
     }
 
