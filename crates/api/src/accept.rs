@@ -7,16 +7,16 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
+use hyper::service::{HttpService, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use syncline_base::codes;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use super::http::connection::{ClientConnection, FULL, ServerStage};
+use super::http::connection::{ClientConnection, Connections, FULL, ServerStage};
 use super::http::limits::HttpLimits;
 use super::http::repoll::repolled;
 use super::http::routes::Listener;
@@ -101,39 +101,44 @@ async fn serve<S>(
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    repolled(serve_http(stream, listener, node, connection)).await;
+    let answer = service_fn(|request| dispatch::answer(node, listener, connection, request));
+    let Node { limits, connections, stage, .. } = &**node;
+    let stage = || *stage.borrow();
+    repolled(serve_http(stream, answer, (limits, 64 << 10), stage, connections, connection)).await;
     if let Some(upgraded) = connection.take_continuation() {
         upgraded.await;
     }
 }
 
-async fn serve_http<S>(
+/// Answers the requests of one connection, until it closes, is upgraded, or must end.
+pub(crate) async fn serve_http<S, A>(
     stream: S,
-    listener: Listener,
-    node: &Arc<Node>,
+    answer: A,
+    (limits, buffer_bytes): (&HttpLimits, usize),
+    stage: impl Fn() -> ServerStage,
+    connections: &Connections,
     connection: &Arc<ClientConnection>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    A: HttpService<Incoming, Error = Infallible, ResBody: 'static>,
+    <A::ResBody as Body>::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let answer =
-        |request: hyper::Request<Incoming>| dispatch::answer(node, listener, connection, request);
-    let HttpLimits { head_timeout, stall_timeout, .. } = node.limits;
-    let io = TokioIo::new(WriteTimer::around(stream, stall_timeout));
+    let io = TokioIo::new(WriteTimer::around(stream, limits.stall_timeout));
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(head_timeout)
-        .max_buf_size(64 << 10)
-        .serve_connection(io, service_fn(answer))
+        .header_read_timeout(limits.head_timeout)
+        .max_buf_size(buffer_bytes)
+        .serve_connection(io, answer)
         .with_upgrades();
     tokio::pin!(served);
     loop {
         tokio::select! {
             biased;
             _ = served.as_mut() => return,
-            () = connection.notified() => match *node.stage.borrow() {
+            () = connection.notified() => match stage() {
                 ServerStage::Draining => served.as_mut().graceful_shutdown(),
                 ServerStage::Ended => return,
-                ServerStage::Serving if node.connections.must_close(connection) => return,
+                ServerStage::Serving if connections.must_close(connection) => return,
                 ServerStage::Serving => {}
             }
         }

@@ -8,7 +8,7 @@
 //! - Nothing is uploaded under a broken lease.
 //! - A version counts as stored only if a default restore reaches it, as far as the shipper knows.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use syncline_base::change::{Lineage, Version};
 use syncline_base::error::Result;
@@ -85,7 +85,7 @@ impl Uplink {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Option<Extension>> {
-        self.extension.lock().unwrap_or_else(PoisonError::into_inner)
+        syncline_base::lock(&self.extension)
     }
 
     pub(super) fn publish(&self, stored: Option<Version>) {

@@ -34,9 +34,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use hyper::Request;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use ipnet::IpNet;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -47,11 +45,11 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::accept::serve_http;
 use crate::http::connection::{ClientConnection, Connections, FULL, ServerStage};
 use crate::http::limits::HttpLimits;
 use crate::http::open_files::connections_that_fit;
 use crate::http::routes::Listener;
-use crate::http::stall::WriteTimer;
 use exchange::{Exchange, Sender};
 use upstream::{BUFFER_BYTES, Target, Upstream};
 
@@ -255,31 +253,16 @@ impl Proxy {
         let exchange =
             Exchange { upstream, stage, connection: &connection, port, sender, body_timeout };
         let answer = |request: Request<Incoming>| exchange.answer(request).map(Ok::<_, Infallible>);
-        let served = async {
-            let served = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(options.limits.head_timeout)
-                .max_buf_size(BUFFER_BYTES)
-                .serve_connection(
-                    TokioIo::new(WriteTimer::around(stream, options.limits.stall_timeout)),
-                    service_fn(answer),
-                )
-                .with_upgrades();
-            tokio::pin!(served);
-            loop {
-                tokio::select! {
-                    biased;
-                    _ = served.as_mut() => return,
-                    () = connection.notified() => match *stage.borrow() {
-                        ServerStage::Serving if connections.must_close(&connection) => return,
-                        ServerStage::Serving => {}
-                        ServerStage::Draining => served.as_mut().graceful_shutdown(),
-                        ServerStage::Ended => return,
-                    }
-                }
-            }
-        };
-        served.await;
+        let limits = (&options.limits, BUFFER_BYTES);
+        serve_http(
+            stream,
+            service_fn(answer),
+            limits,
+            || *stage.borrow(),
+            connections,
+            &connection,
+        )
+        .await;
         if let Some(upgraded) = connection.take_continuation() {
             upgraded.await;
         }

@@ -170,7 +170,8 @@ fn read_trace(options: &DatabaseOptions) -> Result<Option<Trace>> {
 
 impl DatabaseOptions {
     /// `backup.to`.
-    pub(crate) fn own_archive(&self) -> Result<Option<Archive>> {
+    #[doc(hidden)]
+    pub fn own_archive(&self) -> Result<Option<Archive>> {
         let Some(backup) = &self.backup else { return Ok(None) };
         Archive::open(&Place::parse(&backup.to)?, backup.key_file.as_deref()).map(Some)
     }

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use syncline_backup::lease::{Lease, LeaseHealth, LeaseRequest, LeaseState, acquire};
-use syncline_backup::{Archive, Place};
 use syncline_base::background::Background;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -53,8 +52,7 @@ pub(super) async fn lock_source(source: &Path, deadline: Instant) -> Result<Box<
 /// newer commits. A location that cannot be listed is left to the lease.
 pub(super) async fn wait_for_known_backups(databases: &[DatabaseOptions]) -> Result<()> {
     for options in databases.iter().filter(|it| Application::has_run_on(it)) {
-        let Some(backup) = &options.backup else { continue };
-        let archive = Archive::open(&Place::parse(&backup.to)?, backup.key_file.as_deref())?;
+        let Some(archive) = options.own_archive()? else { continue };
         for attempt in 0_u64.. {
             let looked = archive.clone();
             if !matches!(spawn_blocking(move || looked.database()).await, Ok(Ok(None))) {
@@ -85,8 +83,7 @@ impl Leases {
     ) -> Result<Leases> {
         let (mut names, mut requests) = (Vec::new(), Vec::new());
         for options in databases.iter().filter(|it| it.replication.mirror.is_some()) {
-            let Some(backup) = &options.backup else { continue };
-            let archive = Archive::open(&Place::parse(&backup.to)?, backup.key_file.as_deref())?;
+            let Some(archive) = options.own_archive()? else { continue };
             requests.push(LeaseRequest {
                 archive,
                 record: options.data_file("lease"),
