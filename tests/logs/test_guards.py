@@ -182,3 +182,8 @@ def test_the_counters_of_a_copy_follow_without_a_cut_over(scene, mode):
     wait_rows(b, "SELECT seq FROM sqlite_sequence WHERE name = 'orders'", [(3,)])
     a.sql("INSERT INTO orders (n) VALUES (4); DELETE FROM orders WHERE id = 4")
     wait_rows(b, "SELECT seq FROM sqlite_sequence WHERE name = 'orders'", [(4,)])
+
+
+def test_a_plain_sync_refuses_a_b_that_is_a_under_another_name(scene):
+    a = shop(scene, "postgres")
+    assert "SAME_ENDPOINT" in scene.run("sync", a, a.url.replace("127.0.0.1", "localhost"), code=2).stderr

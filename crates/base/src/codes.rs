@@ -1240,8 +1240,8 @@ codes! {
         "another `sync --log` with the same databases and tables has taken over",
         "run only one of them";
     SYNC_REVERSED, area: Sync, retry: No,
-        "A is a copy that follows B's log, so this sync would overwrite the original",
-        "name the original first; to change the direction, end the other sync with `--finish`";
+        "A is a copy of B, so this sync would overwrite the original",
+        "name the original first; to change the direction, run the sync once with --yes, and without --follow or --log";
     TABLES_LEFT_OUT, area: Backing, retry: No,
         "some tables cannot be adopted, so nothing was changed",
         "leave them out with --exclude";
@@ -1295,8 +1295,8 @@ codes! {
         "too few members or voters are ready, or would be left",
         "start or add a node first, or lower the level with `syncline cluster set`";
     TOO_MANY_DELETES, area: Sync, retry: No,
-        "more rows would be deleted than --max-delete allows; a single run writes nothing, while --follow and --log pause the table and postpone deletes, and by default updates too",
-        "check A with --dry-run or `syncline diff`; if the deletions are intended, approve a site's with `syncline sites --approve`, or run once with --yes and without --follow, or restart --log with --yes, or raise --max-delete";
+        "more rows would be deleted than --max-delete allows, or another source would overwrite them; a single run writes nothing, while --follow and --log postpone these changes",
+        "check A with --dry-run or `syncline diff`; if the changes are intended, approve a site's with `syncline sites --approve`, or run once with --yes and without --follow or --log, or raise --max-delete";
     TOO_MANY_HELD, area: Sync, retry: No,
         "too many rows of a table could not be written",
         "the cause probably affects the whole table: compare its definitions on both sides";

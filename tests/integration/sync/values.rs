@@ -228,7 +228,7 @@ fn infinity_is_no_version_and_a_key_like_others() {
     server.sql(name, "UPDATE k SET x = 'changed'");
     let report = sync_with(&a, &b, &created());
     assert_eq!(report.tables[0].applied.updated, 2);
-    let back = sync_with(&b, &a, &created());
+    let back = sync_with(&b, &a, &SyncOptions { yes: true, ..created() });
     assert!(back.tables[0].proved() && compared(&a, &b).equal());
     files.sql("b.db", "UPDATE k SET x = 'and back'");
     let back = sync_with(&b, &a, &created());

@@ -15,7 +15,7 @@ use crate::find::versions::is_counted;
 use crate::job::TableJob;
 use crate::job::context::WriteContext;
 use crate::job::permit::Permit;
-use crate::limit::{Case, Circumstances, DeleteLimit, Stop, Verdict, judge, replaced_table};
+use crate::limit::{Case, Circumstances, DeleteLimit, Stop, Verdict, judge};
 use crate::pair::Pair;
 use crate::record::now;
 use crate::record::sizes::{Sizes, StoppedSize, TableSize};
@@ -53,7 +53,7 @@ impl<'p> Changes<'p> {
         }
     }
 
-    fn case<'w>(&self, writing: &'w WriteContext<'_>) -> Case<'w> {
+    pub(super) fn case<'w>(&self, writing: &'w WriteContext<'_>) -> Case<'w> {
         let (table, guard) = (self.pair.name(), &writing.memory.guard);
         let rows = self.rows_in_b.or(guard.rows.get(table).copied()).unwrap_or(0);
         Case {
@@ -290,28 +290,6 @@ pub(crate) fn record_sizes(
         }
     }
     writing.save_if_allowed(b, &entries, UNRECORDED)
-}
-
-/// Fails if these changes, the first from another source, would replace B's rows. The rows of B have been counted.
-pub(crate) fn refuse_replacement(tables: &[Changes<'_>], writing: &WriteContext<'_>) -> Result<()> {
-    let source = |table: &Changes<'_>| writing.sources.predecessor(table.pair);
-    let case = |table: &Changes<'_>| match source(table) {
-        Some(_) => table.case(writing),
-        None => Case { deletes: 0, updates: 0, ..table.case(writing) },
-    };
-    let cases: Vec<Case<'_>> = tables.iter().map(case).collect();
-    let Some(at) = replaced_table(&cases, now()) else { return Ok(()) };
-    let Case { rows, deletes, updates, .. } = cases[at];
-    let what = format!(
-        "B has the rows of another source, {}, and {} of {rows} rows of {} would be deleted or overwritten; \
-         nothing was written",
-        source(&tables[at]).expect("only such tables have changes"),
-        deletes + updates,
-        tables[at].pair.name()
-    );
-    Err(Error::diverged(codes::TOO_MANY_DELETES, what).hint(
-        "check that A is the right database; if it is to replace that source, run the sync once with --yes",
-    ))
 }
 
 fn refusal(b: &dyn Endpoint, table: &Changes<'_>, stop: Stop, writing: &WriteContext<'_>) -> Error {

@@ -6,7 +6,6 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::finding::Finding;
 
-use super::guard::check_new_source;
 use super::new_indexes;
 use super::related::Relations;
 use super::renames;
@@ -18,6 +17,7 @@ use crate::endpoint::watch::{Cause, Followed, Watch};
 use crate::endpoint::{Endpoint, Engine, Table};
 use crate::event::Event;
 use crate::guard::pause::Pauses;
+use crate::guard::takeover::check_new_source;
 use crate::guard::unequal_keys::may_reset_columns;
 use crate::guard::{deletes, source_check};
 use crate::job::TableJob;

@@ -46,6 +46,7 @@ mod slices;
 mod stall;
 mod state;
 mod status;
+mod surplus;
 mod together;
 mod triggers;
 mod writing;

@@ -22,8 +22,8 @@ pub(crate) struct SyncMemory {
     pub(crate) unblocked: Attempted,
     pub(crate) obstacles: Obstacles,
     pub(crate) guard: GuardMemory,
-    /// Whether A and B are known not to be swapped.
-    pub(crate) is_direction_checked: bool,
+    /// Whether A and B are known to be two databases, and not to be swapped.
+    pub(crate) are_addresses_checked: bool,
     /// The counters of A that B is known to have reached.
     pub(crate) counters: Vec<Counter>,
     /// The central columns that this site has stopped filling, as `TABLE.COLUMN`.

@@ -12,6 +12,7 @@ use crate::find::surplus::surplus;
 use crate::guard::deletes::{self, Changes};
 use crate::guard::outgrown_key::displaced_rows;
 use crate::guard::pause::Pauses;
+use crate::guard::takeover::refuse_replacement;
 use crate::guard::unequal_keys::lossy_update;
 use crate::job::context::WriteContext;
 use crate::job::permit::Permit;
@@ -54,7 +55,7 @@ pub(super) fn guard(
     writing: &mut WriteContext<'_>,
     pauses: &mut Pauses,
 ) -> Result<()> {
-    deletes::refuse_replacement(&Vec::from_iter(jobs.iter().map(changes)), writing)?;
+    refuse_replacement(&Vec::from_iter(jobs.iter().map(changes)), writing)?;
     for job in jobs.iter_mut().filter(|job| job.work.counts.only_in_b > 0) {
         if let Some(cause) = displaced_rows(sides, job)? {
             pauses.refuse(job.pair.name(), cause)?;

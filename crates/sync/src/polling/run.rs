@@ -19,6 +19,7 @@ use syncline_base::error::Result;
 
 use crate::endpoint::survey::Measure;
 use crate::endpoint::{Applied, Endpoint, Engine, Range, Summary};
+use crate::pair::loops::refuse_alias;
 use crate::report::{SyncReport, TableReport};
 use crate::write::write_differences;
 
@@ -183,10 +184,13 @@ impl Run<'_> {
     ) -> Result<SyncReport> {
         let RunContext { options, stop, on_wait } = self.context;
         let rate = Rate::apply_to(sides, options.limit_rate);
-        if !self.memory.is_direction_checked {
+        if !self.memory.are_addresses_checked {
+            if !options.dry_run {
+                refuse_alias(sides, &options.selection)?;
+            }
             let checked = reversed::refuse(sides, options);
             if options.dry_run { would_stop(checked, events) } else { checked }?;
-            self.memory.is_direction_checked = true;
+            self.memory.are_addresses_checked = true;
         }
         let mut pairs = prepare(sides, options, pauses, events, stop, |_, _, _| Ok(()))?;
         pairs.pairs =

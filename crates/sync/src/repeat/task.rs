@@ -12,7 +12,6 @@ use crate::endpoint::{Endpoint, Traffic};
 use crate::event::{Event, Events};
 use crate::memory::SyncMemory;
 use crate::options::SyncOptions;
-use crate::pair::loops::refuse_alias;
 use crate::polling::run::{RunContext, sync_with_memory};
 use crate::record::finished::undo_finish;
 use crate::report::SyncReport;
@@ -102,20 +101,7 @@ impl SyncTask {
             (true, false) => Target::Read,
             (true, true) => Target::ReadOrEmpty,
         };
-        let mut opened = OpenSides::open(
-            kept,
-            (&self.a.get(), &self.b.get()),
-            self.site.as_ref(),
-            target,
-            events,
-        )?;
-        // Asking a server for its identity would cost each run a round trip.
-        let are_files =
-            opened.a.sqlite_connection().is_some() && opened.b.sqlite_connection().is_some();
-        if are_files && !self.options.dry_run {
-            refuse_alias(&mut opened.sides(), &self.options.selection)?;
-        }
-        Ok(opened)
+        OpenSides::open(kept, (&self.a.get(), &self.b.get()), self.site.as_ref(), target, events)
     }
 }
 
