@@ -54,8 +54,10 @@ def held_entries(world, node, database=DATABASE):
     return entries
 
 
-def discard_held(world, node, database):
+def discard_held(world, node, database, only_edits=False):
     for entry, requests in held_entries(world, node, database).items():
+        if only_edits and not any(request.origin == "external edit" for request in requests):
+            continue
         try:
             world.command("held discard", *at(node, database), entry)
         except Failed as failure:
@@ -103,13 +105,14 @@ def follow(world):
         with suppress(Failed):
             dismiss_restores(world)
     # A cluster's own failovers undo no acknowledged write, so its verdict must become good without a discard.
+    # Only an undone adoption needs one, because another program was told that its edit had committed.
     needs_nobody = world.setup.has("quorum !writers !previous") and not world.has_accepted_loss
     for database in world.databases:
         statuses = world.statuses(database)
-        for node in [] if needs_nobody else world.servers:
+        for node in world.servers:
             with suppress(Failed):
                 if ("placed" in world.setup and node not in statuses) or node.status(database)["held"]:
-                    discard_held(world, node, database)
+                    discard_held(world, node, database, only_edits=needs_nobody)
         # Restarts and failovers must never make this necessary.
         if world.has_rival:
             with suppress(Failed):
