@@ -3184,7 +3184,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__import)
-            opts="-h --database --csv --jsonl --sqlite --table --encoding --delimiter --skip --no-header --null --decimal --types --columns --primary-key --exclude --batch --json --help"
+            opts="-h --database --csv --jsonl --sqlite --table --encoding --delimiter --quote --skip --no-header --null --decimal --types --columns --primary-key --exclude --batch --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3215,6 +3215,10 @@ _syncline() {
                     return 0
                     ;;
                 --delimiter)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --quote)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -3648,7 +3652,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__sync)
-            opts="-c -h --database --config --tables --exclude --where --columns --site --follow --log --slot --publication --ignore-statements --finish --undo-finish --metrics-listen --every --dry-run --create --constraints --version-column --overlap --walk --state --max-delete --yes --limit-rate --proxy --force-retry --json --help"
+            opts="-c -h --database --config --tables --exclude --where --columns --site --follow --log --slot --publication --ignore-statements --allow-triggers --finish --accept-difference --undo-finish --metrics-listen --every --dry-run --create --constraints --version-column --overlap --walk --state --max-delete --yes --limit-rate --proxy --force-retry --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3695,6 +3699,10 @@ _syncline() {
                     return 0
                     ;;
                 --ignore-statements)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --accept-difference)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -115,9 +115,10 @@ complete -c syncline -n "__fish_syncline_using_subcommand import" -l sqlite -d '
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l table -d 'The table for the rows of the CSV or JSON file; created if missing' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l encoding -d 'The encoding of a file without a byte order mark, such as windows-1252; UTF-8 if not given' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l delimiter -d 'The field delimiter: a character, or `tab`; detected if not given' -r
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l skip -d 'How many lines to skip before the header, such as a title' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l quote -d '`none` reads quotation marks as ordinary text; `double` confirms that they enclose fields' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l skip -d 'How many lines to skip before the header, such as a title; detected if not given' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l null -d 'Reads this text as NULL, like an unquoted empty field. May be given several times' -r
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l decimal -d 'The decimal separator: `,` reads 1.234,50 and `.` reads 1,234.50. Without it, such numbers stay text' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l decimal -d 'The decimal separator: `,` reads 1.234,50 and `.` reads 1,234.50. Without it, only an unambiguous comma between semicolons is read' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l types -d 'Types of columns, in place of those that the values suggest: zip=TEXT,price=REAL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l columns -d 'The columns\' names in the file\'s order, in place of those on its first line' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l primary-key -d 'The primary key of a created table, separated by commas' -r
@@ -323,23 +324,25 @@ complete -c syncline -n "__fish_syncline_using_subcommand sync" -l site -d 'Trea
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l slot -d 'With --log: creates or uses this permanent replication slot of PostgreSQL, so that a restart needs no comparison' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l publication -d 'With --log: reads this publication of PostgreSQL with pgoutput, instead of using test_decoding' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l ignore-statements -d 'With --log: ignores the statements in MySQL\'s log that write this table, instead of comparing every table' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l accept-difference -d 'With --finish: accepts a difference of B\'s schema by the name in the error, such as trigger:orders.audit. A name\'s beginning, such as trigger:orders or trigger, accepts all that it covers. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l metrics-listen -d 'With --log: serves Prometheus metrics at http://ADDR/metrics, without authentication' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l every -d 'The pause between two rounds. With --log, the default is 10ms' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l version-column -d 'A column that grows with every insert and update across the whole table: a number from one sequence, or the time of the change. A per-row counter (an optimistic lock) does not qualify. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l overlap -d 'How long a transaction may stay open after taking a version (detected automatically on PostgreSQL)' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l walk -d 'The period over which a table is fully compared, a part in each round, with --log or a version column' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l state -d 'Keeps the position in this file, and makes no table in B for it' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l max-delete -d 'Stops before more of a table than this is deleted: a number of rows, or a share. TABLE=LIMIT gives one table its own limit, and may be given several times. The default is 20%; with --follow or --site, a table may also lose 100 rows a day, but not more than half of a table of over 20 rows' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l max-delete -d 'Stops before more of a table than this is deleted: a number of rows, or a share. TABLE=LIMIT gives one table its own limit, and may be given several times. The default is 20%; with --follow or --site, it is a fifth of all rows, or half of a table' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l limit-rate -d 'The maximum traffic of each connection, both directions together, such as 1MiB/s. Between two files, the rate at which rows are written' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l proxy -d 'Connects to http(s) addresses through this HTTP proxy: http://HOST:PORT, with a login before the host if it needs one. With `env`, the variables https_proxy, http_proxy, all_proxy and no_proxy decide' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l follow -d 'Repeats until it is stopped. A table that cannot be synced is paused while the others continue'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l log -d 'Follows the log of PostgreSQL, MySQL, MariaDB or a node until it is stopped, and reads only the rows that changed'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l allow-triggers -d 'With --log: loads tables although B has triggers that run on the copied rows'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l finish -d 'Cuts over after you have stopped the application: catches up, compares all rows, moves the sequences, and checks that nobody wrote to A meanwhile. Implies --log, and drops the slot on success'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l undo-finish -d 'Only removes the record of --finish, for example after a rehearsal, and exits. The next sync undoes B\'s own writes'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l dry-run -d 'Writes nothing; says what would change'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l create -d 'Adds the tables and columns that B lacks. Never drops anything'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l constraints -d 'With --create and --site: new central tables also get A\'s unique keys and foreign keys, which then bind all sites'
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l yes -d 'Deletes rows without the limit of --max-delete'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l yes -d 'Deletes rows without the limit of --max-delete. In a single run, it also confirms that a copy may overwrite its source'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l force-retry -d 'Retries all held rows now, including the large ones'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -s h -l help -d 'Print help'

@@ -199,6 +199,8 @@ def test_the_saved_state_opens_and_goes_on(scene, version, engine):
         replace_binary_log(a.server, fixture)
         assert not go_on(scene, a, b, url)
     else:
+        # An upgrade stays on its machine, and the fixture records another one.
+        b.sql("DELETE FROM _syncline_sync WHERE name LIKE 'source/%'")
         # The sync takes an existing slot only if its state records the name.
         a.sql("SELECT pg_create_logical_replication_slot('released', 'test_decoding')")
         # A state that was not understood would give `first_load` or `target_changed`.

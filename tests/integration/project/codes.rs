@@ -15,6 +15,7 @@ const OTHER_WORDS: &[&str] = &[
     "AZURE_",
     "AZURITE_",
     "CARGO_",
+    "MYSQL_PWD",
     "NOTIFY_SOCKET",
     "OTEL_",
     "SSL_CERT_FILE",

@@ -36,16 +36,16 @@ pub(crate) fn refuse_replacement(tables: &[Changes<'_>], writing: &WriteContext<
 }
 
 /// The same for `--log`, which would write its first slices before it knows all changes. So this compares the tables first.
-pub(crate) fn check_new_source(
+pub(crate) fn check_new_source<'p>(
     sides: &mut Sides<'_>,
-    pairs: &[Pair],
+    pairs: impl Iterator<Item = &'p Pair>,
     writing: &WriteContext<'_>,
 ) -> Result<()> {
     if writing.options.yes {
         return Ok(());
     }
     let mut tables = Vec::new();
-    for pair in pairs.iter().filter(|pair| writing.sources.predecessor(pair).is_some()) {
+    for pair in pairs.filter(|pair| writing.sources.predecessor(pair).is_some()) {
         let mut changes = Changes::none(pair);
         sides.both(|end, _| end.begin())?;
         let totals = compare(sides, pair, &Range::ALL, &mut |found| {

@@ -78,6 +78,8 @@ pub(super) struct Describer<'d, 'w> {
     pub previous: &'d FollowedTables,
     /// At the start, a problem ends the sync. Once a round was written, the sync waits for the fix.
     pub has_synced: bool,
+    /// Whether the next round compares every table, besides the `requests`.
+    pub compares_all: bool,
 }
 
 impl Describer<'_, '_> {
@@ -257,7 +259,13 @@ impl Describer<'_, '_> {
         self.saved.lend(self.writing, |writing| {
             source_check::load(&mut sides, &mut jobs, only_b, writing)?;
             deletes::load(sides.b, pauses, writing)?;
-            check_new_source(&mut sides, pairs, writing)?;
+            for pair in pairs.iter().filter(|pair| writing.sources.was_interrupted(pair)) {
+                self.requests.add(pair.name(), Cause::TargetChanged);
+            }
+            // A log that goes on from the saved position shows the same database, even on another machine.
+            let is_compared =
+                |it: &&Pair| self.compares_all || self.requests.0.contains_key(it.name());
+            check_new_source(&mut sides, pairs.iter().filter(is_compared), writing)?;
             source_check::record(sides.b, &jobs, writing)?;
             filled::update(sides.b, pairs, writing)
         })?;

@@ -20,7 +20,7 @@ use syncline_base::{codes, test_hooks};
 
 use super::follower::Follower;
 use super::hidden_writes;
-use super::schemas::{self, Review};
+use super::review::{Review, is_loading};
 use crate::endpoint::Counter;
 use crate::endpoint::watch::{Cause, Watch};
 use crate::report::SyncReport;
@@ -95,7 +95,7 @@ impl CutOver {
         // These problems should not show only after a long comparison.
         ensure_complete(&plan_moves(follower, &counters)?.problems)?;
         // A load comes first: B gets its constraints afterwards, and must not get its triggers before.
-        if !schemas::is_loading(follower)? {
+        if !is_loading(follower)? {
             Review::of(follower, false)?.ensure_harmless()?;
         }
         self.counters = Some(counters);

@@ -454,6 +454,7 @@ impl Follower {
             requests: &mut self.requests,
             previous: &self.tables,
             has_synced: self.history.has_synced,
+            compares_all: self.request_for_all.is_some(),
         };
         let (tables, states, relations) = describer.run(pauses)?;
         self.failures.retain(|table| !is_review || tables.by_name.contains_key(table));

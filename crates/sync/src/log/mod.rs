@@ -38,6 +38,7 @@ mod new_indexes;
 mod reading;
 mod related;
 mod renames;
+mod review;
 mod saved;
 mod schedule;
 mod schemas;

@@ -39,7 +39,7 @@ pub(super) fn prepare(
                 writing.keep.write(b, job.pair.plan_b(), &entries)?;
             }
         }
-        if writing.sources.predecessor(job.pair).is_some() {
+        if writing.sources.was_interrupted(job.pair) {
             job.kept = job.kept.unknown();
         }
         job.position = job.kept.clone();
@@ -55,7 +55,9 @@ pub(super) fn guard(
     writing: &mut WriteContext<'_>,
     pauses: &mut Pauses,
 ) -> Result<()> {
-    refuse_replacement(&Vec::from_iter(jobs.iter().map(changes)), writing)?;
+    // A position that the recent rows confirm shows the same database, even on another machine.
+    let unconfirmed = jobs.iter().filter(|job| !job.trust.is_confirmed());
+    refuse_replacement(&Vec::from_iter(unconfirmed.map(changes)), writing)?;
     for job in jobs.iter_mut().filter(|job| job.work.counts.only_in_b > 0) {
         if let Some(cause) = displaced_rows(sides, job)? {
             pauses.refuse(job.pair.name(), cause)?;

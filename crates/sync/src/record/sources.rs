@@ -162,6 +162,11 @@ impl Sources {
         latest.next().filter(|_| !is_own)
     }
 
+    /// Whether a sync from another address has written the table since this one, whose position then means nothing.
+    pub fn was_interrupted(&self, pair: &Pair) -> bool {
+        self.predecessor(pair).is_some_and(|other| other.address != self.own.address)
+    }
+
     /// The entries by which this source takes a table over. It `replaces` the other sources of the same rows, unless it
     /// leaves columns to them.
     pub fn takeover(&self, pair: &Pair, replaces: bool) -> Result<StateEntries> {

@@ -3,7 +3,6 @@
 use super::super::table::Fidelity;
 use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::allowlist::{has_lost_its_type, is_harmless};
-use super::concession::generated_column;
 use super::condition::{translated, translated_number};
 use super::defaults::{DefaultOutcome, DefaultValue, default_for};
 use super::definition::is_plain_index;
@@ -489,4 +488,9 @@ pub(super) fn is_json_check(check: &[DdlToken]) -> bool {
 /// Whether a sequence of PostgreSQL's gives the value, as in a `serial` column.
 pub(super) fn is_next_number(default: &[DdlToken]) -> bool {
     matches!(default, [word, ..] | [DdlToken::Sign("("), word, ..] if word.is("nextval"))
+}
+
+/// The feature that a generated column is. B may refuse a function there that it accepts elsewhere.
+pub(super) fn generated_column(name: &str) -> String {
+    format!("column {name}")
 }

@@ -8,23 +8,15 @@ use syncline_base::error::{Error, Kind};
 
 use super::super::table::Fidelity;
 use super::super::{Engine, ForeignKey, Table};
+use super::carried::generated_column;
 use super::fidelity::constraint_names;
+use super::names::refusal_of;
 use super::omissions::foreign_key;
 use super::tokens::calls;
 use super::{TableDefinition, parent_of, refers_to_key};
 
 /// The feature that MySQL refuses if a row could be too large.
 pub(crate) const LENGTHS: &str = "the widest text columns";
-
-/// The feature that a generated column is. B may refuse a function there that it accepts elsewhere.
-pub(super) fn generated_column(name: &str) -> String {
-    format!("column {name}")
-}
-
-/// How the message begins if B refuses a table.
-pub(super) fn refusal_of(table: &str) -> String {
-    format!("B refuses the table {table}: ")
-}
 
 pub(crate) fn is_refusal(error: &Error) -> bool {
     matches!(error.kind(), Kind::Invalid | Kind::Forbidden | Kind::Behind)

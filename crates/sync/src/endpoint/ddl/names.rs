@@ -6,7 +6,6 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
 use super::super::{Engine, Table};
-use super::concession::refusal_of;
 
 /// Refuses names of tables and columns that are too long for this engine.
 pub(crate) fn check_names(tables: &[Table], to: Engine) -> Result<()> {
@@ -31,6 +30,11 @@ pub(super) fn is_too_long(name: &str, to: Engine) -> bool {
         Engine::Postgres => name.len() > 63,
         Engine::Mysql => name.chars().count() > 64,
     }
+}
+
+/// How the message begins if B refuses a table.
+pub(super) fn refusal_of(table: &str) -> String {
+    format!("B refuses the table {table}: ")
 }
 
 fn too_long(table: &str, name: &str, to: Engine) -> Error {
