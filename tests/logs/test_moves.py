@@ -73,8 +73,10 @@ def test_created_tables_have_no_schema_differences(scene, source, target):
         note varchar(9) DEFAULT NULL, body text, extra json, CHECK (price BETWEEN -2 AND 100), CHECK (id IN (1, 2)),
         FOREIGN KEY (up) REFERENCES orders (id) ON DELETE CASCADE)"""
     items = items.format("timestamp" if source == "postgres" else "datetime")
-    differences = finish(scene, shop(scene, source, items), scene.database(target), "--create")["schema_differences"]
-    assert differences == [], differences
+    # SQLite cannot ignore the case of all letters in `code`.
+    accepted = ["--accept-difference=ascii-case:items.code"] * (source != "postgres" and target == "sqlite")
+    finished = finish(scene, shop(scene, source, items), scene.database(target), "--create", *accepted)
+    assert len(finished["schema_differences"]) == len(accepted), finished
 
 
 @each(*SERVERS)

@@ -2,7 +2,7 @@
 
 import re
 
-from harness import MYSQLS, assert_equal, each, wait_equal, wait_until
+from harness import MYSQLS, Skipped, assert_equal, each, wait_equal, wait_until
 from test_command import of_type
 from test_created import is_refused
 from test_finish import finish
@@ -115,7 +115,10 @@ def test_the_users_own_repair_passes(scene, target):
     b = scene.database("sqlite" if target == "sqlite" else "postgres")
     url = scene.gateway(b).url if target == "gateway" else b
     scene.run("sync", a, url, "--create")
-    assert len(refusal(scene, a, url, *["--create"] * (target == "gateway"))) == 2
+    unrepairable = ["ascii-case:t.email"] * (target == "sqlite")
+    flags = [f"--accept-difference={name}" for name in unrepairable]
+    refused = refusal(scene, a, url, *["--create"] * (target == "gateway"))
+    assert list(refused) == [*unrepairable, "case:t.email", "on-update:t.changed"]
     b.sql("CREATE UNIQUE INDEX one ON t (upper(email))")
     if target == "sqlite":
         b.sql("CREATE TRIGGER touch AFTER UPDATE ON t BEGIN UPDATE t SET changed = datetime() WHERE id = NEW.id; END")
@@ -124,7 +127,169 @@ def test_the_users_own_repair_passes(scene, target):
             "CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.changed = now(); RETURN NEW; END'",
             "CREATE TRIGGER touch BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION f()",
         )
-    assert finish(scene, a, url, "--allow-triggers")["schema_differences"] == []
+    assert len(finish(scene, a, url, "--allow-triggers", *flags)["schema_differences"]) == len(unrepairable)
+
+
+@each("UPDATE t SET tenant = 'late'", "SELECT nextval('t_id_seq')")
+def test_a_write_during_the_repairs_is_noticed(scene, write):
+    a = scene.database("postgres", "CREATE TABLE t (id serial PRIMARY KEY, tenant text); INSERT INTO t DEFAULT VALUES")
+    b = scene.database("postgres")
+    scene.run("sync", a, b, "--create")
+    a.sql("ALTER TABLE t ADD UNIQUE (tenant)")
+    sync = scene.step(a, b, "--create", "--finish")
+    sync.run_to("compared")
+    reader = scene.own(b.connect())
+    reader.sql("BEGIN", "SELECT * FROM t")
+    sync.disconnect()
+    wait_until("the repair waits", lambda: b.sql("SELECT 1 FROM pg_locks WHERE NOT granted"))
+    a.sql(write)
+    reader.sql("COMMIT")
+    assert sync.wait() == 1 and "SOURCE_STILL_WRITTEN" in sync.output()
+    finish(scene, a, b)
+
+
+def test_policies_must_bind_a_new_owner(scene):
+    a, b = tenants(scene, "tenant = current_setting('app.tenant')"), scene.database("postgres")
+    app = b.name
+    b.sql(f"CREATE USER {app}; GRANT ALL ON SCHEMA public TO {app}")
+    run_advice(b, [refusal(scene, a, b.url_as(app), "--create")["row-security:t.owner"]])
+    finish(scene, a, b.url_as(app), "--create")
+    assert b.sql(f"SET ROLE {app}; SET app.tenant = 'acme'; SELECT tenant FROM t") == [("acme",)]
+
+
+def test_row_security_of_b_alone_fails(scene):
+    a, b = scene.database("postgres", TENANTS), scene.database("postgres", TENANTS)
+    b.sql("ALTER TABLE t ENABLE ROW LEVEL SECURITY")
+    run_advice(b, [refusal(scene, a, b, "--create")["row-security:t"]])
+    finish(scene, a, b)
+
+
+@each("postgres", "sqlite")
+def test_a_partial_key_needs_a_counterpart_on_its_columns(scene, target):
+    table = "CREATE TABLE t (id int PRIMARY KEY, x int, y int)"
+    a = scene.database("postgres", table, "CREATE UNIQUE INDEX own ON t (x) WHERE y > 0")
+    b = scene.database(target, table, "CREATE UNIQUE INDEX other ON t (y) WHERE x > 0")
+    assert list(refusal(scene, a, b)) == ["unique-index:t"]
+    b.sql("DROP INDEX other", "CREATE UNIQUE INDEX other ON t (x) WHERE y > 0")
+    assert finish(scene, a, b)["schema_differences"] == []
+
+
+def test_a_key_on_a_prefix_keeps_ignoring_case(scene):
+    a = scene.database("mariadb", "CREATE TABLE t (id int PRIMARY KEY, body varchar(20), UNIQUE (body(5)))")
+    b = scene.database("postgres", "CREATE TABLE t (id int PRIMARY KEY, body text)")
+    b.sql("CREATE UNIQUE INDEX ON t (substr(body, 1, 5))")
+    b.sql(refusal(scene, a, b)["unique-index:t"].split("A's ")[1].removesuffix(" (CUT_OVER_INCOMPLETE)"))
+    finish(scene, a, b)
+    assert is_refused(b, "INSERT INTO t VALUES (1, 'HELLO x'), (2, 'hello w')")
+
+
+def test_a_column_may_be_named_like_a_collation(scene):
+    a = scene.database("node", "CREATE TABLE t (id integer PRIMARY KEY, c int, email text COLLATE NOCASE UNIQUE)")
+    assert len(finish(scene, a, scene.database("postgres"), "--create")["carried_over"]) == 1
+
+
+def test_a_key_with_a_collation_of_the_user_asks_for_that_collation(scene):
+    a, b = scene.database("postgres"), scene.database("postgres")
+    if not a.sql("SELECT 1 FROM pg_collation WHERE collprovider = 'i'"):
+        raise Skipped("PostgreSQL lacks ICU")
+    collation = "CREATE COLLATION ci (provider = icu, locale = 'und-u-ks-level2', deterministic = false)"
+    a.sql(collation, "CREATE TABLE t (id int PRIMARY KEY, email text COLLATE ci UNIQUE)")
+    assert "create A's collation" in refusal(scene, a, b, "--create")["case:t.email"]
+    b.sql(collation, "ALTER TABLE t ALTER email TYPE text COLLATE ci")
+    finish(scene, a, b)
+
+
+@each(
+    ("mariadb", "datetime DEFAULT now()", "postgres", "timestamp DEFAULT (now() AT TIME ZONE 'UTC')"),
+    ("mariadb", "datetime DEFAULT now()", "postgres", "timestamp DEFAULT (now() + interval '1 day')"),
+    ("postgres", "timestamptz DEFAULT now()", "mariadb", "datetime(6) DEFAULT now(6)"),
+    ("postgres", "timestamptz DEFAULT now()", "mariadb", "timestamp(6) NULL DEFAULT utc_timestamp(6)"),
+)
+def test_a_default_with_another_clock_fails(scene, source, own, target, other):
+    a = scene.database(source, f"CREATE TABLE t (id int PRIMARY KEY, made {own})")
+    b = scene.database(target, f"CREATE TABLE t (id int PRIMARY KEY, made {other})")
+    run_advice(b, [refusal(scene, a, b)["default:t.made"]])
+    finish(scene, a, b)
+
+
+def test_only_a_trigger_that_sets_the_column_stands_in_for_on_update(scene):
+    columns = "id int PRIMARY KEY, n int, twice int GENERATED ALWAYS AS (n * 2) STORED"
+    a = scene.database("mariadb", f"CREATE TABLE t ({columns}, `set at` datetime ON UPDATE CURRENT_TIMESTAMP)")
+    a.sql("INSERT INTO t (id, n) VALUES (1, 1)")
+    b = scene.database(
+        "postgres",
+        f'CREATE TABLE t ({columns}, "set at" timestamp(0))',
+        """CREATE FUNCTION reads() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM NEW."set at"; RETURN NEW; END'""",
+        """CREATE FUNCTION sets() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW."set at" = now(); RETURN NEW; END'""",
+        "CREATE TRIGGER reads BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION reads()",
+        "CREATE TRIGGER late AFTER UPDATE ON t FOR EACH ROW EXECUTE FUNCTION sets()",
+    )
+    assert list(refusal(scene, a, b, "--allow-triggers")) == ["on-update:t.set at"]
+    finish(scene, a, b, "--create", "--allow-triggers")
+    assert not b.value('UPDATE t SET n = 1 RETURNING "set at"')
+    assert b.value('UPDATE t SET n = 2 RETURNING "set at"')
+
+
+@each("postgres", "mariadb")
+def test_a_trigger_with_other_events_fails(scene, engine):
+    a = scene.database(engine, BANK, *BOOK[engine])
+    b = scene.database(engine, BANK, *(sql.replace("AFTER INSERT", "AFTER DELETE") for sql in BOOK[engine]))
+    assert list(refusal(scene, a, b, "--allow-triggers")) == ["trigger:payments.book"]
+
+
+DEFERRED = """ALTER TABLE t ADD UNIQUE (n) DEFERRABLE,
+    ADD FOREIGN KEY (up) REFERENCES t DEFERRABLE INITIALLY DEFERRED"""
+
+
+def test_repaired_keys_keep_their_timing(scene):
+    a, b = (scene.database("postgres", "CREATE TABLE t (id int PRIMARY KEY, n int, up int)") for _ in "ab")
+    a.sql(DEFERRED)
+    finish(scene, a, b, "--create")
+    b.sql("BEGIN; INSERT INTO t VALUES (1, 1, 2); INSERT INTO t VALUES (2, 2, 1); UPDATE t SET n = 3 - n; COMMIT")
+
+
+def test_a_repair_in_the_same_mysql_server_is_no_write_to_a(scene):
+    a, b = (scene.database("mariadb", "CREATE TABLE t (id int PRIMARY KEY, up int)") for _ in "ab")
+    a.sql("ALTER TABLE t ADD FOREIGN KEY (up) REFERENCES t (id) ON DELETE SET NULL")
+    assert len(finish(scene, a, b, "--create")["carried_over"]) == 1
+
+
+@each("postgres", "mariadb")
+def test_set_null_keeps_its_columns_or_fails(scene, target):
+    a, b = scene.database("postgres"), scene.database(target)
+    if int(a.value("SHOW server_version_num")) < 150000:
+        raise Skipped("needs PostgreSQL 15")
+    a.sql(
+        """CREATE TABLE p (site int, id int, PRIMARY KEY (site, id)); INSERT INTO p VALUES (1, 1);
+        CREATE TABLE t (id int PRIMARY KEY, site int, "Up" int,
+            FOREIGN KEY (site, "Up") REFERENCES p ON DELETE SET NULL ("Up")); INSERT INTO t VALUES (1, 1, 1)"""
+    )
+    notes = scene.run("sync", a, b, "--create", environment={"SYNCLINE_LOAD_BARE": "1"}).stderr
+    assert ("not carried over: ON DELETE" in notes) == (target != "postgres")
+    if target == "postgres":
+        finish(scene, a, b)
+        assert b.sql("DELETE FROM p; SELECT * FROM t") == [(1, 1, None)]
+    else:
+        assert list(refusal(scene, a, b, "--create")) == ["foreign-key:t.site+Up"]
+
+
+@each("deferred", "collation", "reference")
+def test_a_key_that_is_stricter_in_b_fails(scene, cause):
+    source, target, columns, names = {
+        "deferred": ("postgres", "mariadb", "n int, up int", ["stricter:t.n", "stricter:t.up"]),
+        "collation": ("mariadb", "mariadb", "n varchar(9) COLLATE utf8mb4_unicode_nopad_ci UNIQUE", ["stricter:t.n"]),
+        "reference": (
+            "mariadb",
+            "postgres",
+            "n char(2) UNIQUE, up char(2), FOREIGN KEY (up) REFERENCES t (n)",
+            ["stricter:t.up"],
+        ),
+    }[cause]
+    table = f"CREATE TABLE t (id int PRIMARY KEY, {columns})"
+    a = scene.database(source, table, *[DEFERRED] * (cause == "deferred"))
+    b = scene.database(target, *[table.replace("_nopad", "")] * (cause == "collation"))
+    assert list(refusal(scene, a, b, "--create")) == names
+    finish(scene, a, b, "--create", "--accept-difference=stricter")
 
 
 @each("postgres", "mariadb")

@@ -272,10 +272,10 @@ pub struct TableDetails {
     /// A PostgreSQL extension owns the table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_of_extension: bool,
-    /// Also the disabled ones. MySQL and gateways of 0.5.0 describe none, and have only [`Table::triggers`].
+    /// Also the disabled ones. Gateways of 0.5.0 describe none, and have only [`Table::triggers`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) triggers: Vec<Trigger>,
-    /// Set if PostgreSQL's row-level security is enabled.
+    /// Only PostgreSQL's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) row_security: Option<RowSecurity>,
 }
@@ -283,16 +283,19 @@ pub struct TableDetails {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Trigger {
     pub name: String,
-    /// The statement that disables it, if it runs on a sync's writes and does more than maintain a full-text index.
+    /// When it runs. Only a trigger of the same engine spells that alike.
+    pub events: String,
+    /// PostgreSQL's statement that disables it, if it runs on a sync's writes and does more than maintain a full-text index.
     pub disable: Option<String>,
-    /// The columns that it mentions, if it runs on the application's updates.
+    /// The columns that it sets on the application's updates.
     pub on_update: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RowSecurity {
-    /// Whether it also binds the table's owner.
-    pub is_forced: bool,
+    pub is_enabled: bool,
+    /// The table's owner, whom the policies do not bind; `None` if security is forced.
+    pub exempt_owner: Option<String>,
     /// Each policy's name, and what follows the table's name in CREATE POLICY.
     pub policies: Vec<(String, String)>,
 }

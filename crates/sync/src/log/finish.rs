@@ -11,6 +11,7 @@
 //! in B can change any table.
 //!
 //! With `--create`, what B lacks of A's behaviour is added last, because a policy or a trigger could disturb the proof.
+//! The checks for a write are then repeated.
 //!
 //! Left out: keeping clients away from A. A write after the last check is in A only.
 
@@ -113,14 +114,14 @@ impl CutOver {
         moves.warnings.extend(follower.watch().left_behind()?);
         let tables = follower.tables.clone();
         let mut review = Review::of(follower, true)?;
-        let now = source_counters(follower)?;
-        ensure_unwritten(follower.watch())?;
-        if let Some(name) = moves.used_since(&now) {
-            return Err(still_written(&format!("the counter {name} has handed out a number")));
-        }
+        ensure_unchanged(follower, &moves)?;
         ensure_complete(&moves.problems)?;
         review.ensure_harmless()?;
         let carried_over = review.carry_over(follower)?;
+        // Building an index can take hours.
+        if !carried_over.is_empty() {
+            ensure_unchanged(follower, &moves)?;
+        }
         if follower.target().site().is_none() {
             let names: Vec<String> = tables.pairs.iter().map(|pair| pair.b.name.clone()).collect();
             if let Err(error) = follower.target().drop_order_indexes(&names) {
@@ -195,6 +196,15 @@ fn ensure_unwritten(watch: &mut dyn Watch) -> Result<()> {
     ensure_no_open_writer(watch)?;
     match watch.later_write()? {
         Some(write) => Err(still_written(&write)),
+        None => Ok(()),
+    }
+}
+
+fn ensure_unchanged(follower: &mut Follower, moves: &CounterMoves) -> Result<()> {
+    let now = source_counters(follower)?;
+    ensure_unwritten(follower.watch())?;
+    match moves.used_since(&now) {
+        Some(name) => Err(still_written(&format!("the counter {name} has handed out a number"))),
         None => Ok(()),
     }
 }

@@ -1,13 +1,13 @@
 //! Decides whether the differences of B's schema allow a cut-over, and removes those that `--create` can.
 
-use syncline_base::error::{Kind, Result};
+use syncline_base::error::Result;
 
 use super::finish::incomplete;
 use super::follower::Follower;
 use super::schemas::compare;
 use super::state::TableState;
 use crate::endpoint::Engine;
-use crate::endpoint::ddl::{Effect, SchemaDifference};
+use crate::endpoint::ddl::{Effect, SchemaDifference, is_refusal};
 use crate::schema::bare;
 use crate::sides::Sides;
 
@@ -94,11 +94,7 @@ impl Review {
         );
         let failure = match follower.target().create(&fixes) {
             Ok(()) => "its statements had no effect".to_owned(),
-            Err(error)
-                if matches!(error.kind(), Kind::Invalid | Kind::Forbidden | Kind::Behind) =>
-            {
-                error.message().to_owned()
-            }
+            Err(error) if is_refusal(&error) => error.message().to_owned(),
             Err(error) => return Err(error),
         };
         self.of_tables = compare_now(follower)?;

@@ -1,26 +1,26 @@
 //! Compares what a table does beyond its columns and constraints: triggers, `ON UPDATE`, row-level security, collations,
 //! and the features that `--create` leaves out.
 //!
-//! Left out: what a trigger does. It only needs a counterpart of its name. And a key that ignores accents only needs one
-//! that ignores case.
+//! Left out: what a trigger does. It only needs a counterpart of its name, and within one engine, of its events. And a
+//! key that ignores accents only needs one that ignores case.
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::table::RowSecurity;
 use super::super::{Column, Engine, Table, Type};
-use super::TableDefinition;
 use super::allowlist::has_lost_its_type;
 use super::defaults::{DefaultOutcome, DefaultValue, default_for};
-use super::differences::{Effect, SchemaComparison};
-use super::omissions::{never_translated, unique};
-use super::tokens::{DdlToken, name, table_name, text, tokenize};
+use super::differences::{Effect, SchemaComparison, foldings, index_body};
+use super::omissions::{foreign_key, never_translated, unique};
+use super::tokens::{DdlToken, name, table_name, text, tokenize, uses_column};
 use super::types::is_harmless_in;
+use super::{TableDefinition, are_same};
 
 /// What the names of the triggers that stand in for `ON UPDATE CURRENT_TIMESTAMP` begin with.
 pub(crate) const ON_UPDATE_TRIGGER: &str = "_syncline_on_update_";
 
 /// The features without which B would store, delete or show other rows, by the beginnings of their descriptions.
-const HARMFUL: [(&str, &str); 9] = [
+const HARMFUL: [(&str, &str); 8] = [
     ("EXCLUDE ", "exclusion"),
     ("WITHOUT OVERLAPS", "exclusion"),
     ("NULLS NOT DISTINCT", "unique-index"),
@@ -28,12 +28,12 @@ const HARMFUL: [(&str, &str); 9] = [
     ("INHERITS", "inheritance"),
     ("WITH SYSTEM VERSIONING", "versioning"),
     ("the rule ", "rule"),
-    ("the column list in ON DELETE", "foreign-key"),
     ("the sharing of the sequence", "default"),
 ];
 
 impl SchemaComparison<'_> {
     pub fn behaviour(&mut self) {
+        self.stricter_keys();
         self.triggers();
         self.touched_columns();
         self.row_security();
@@ -44,6 +44,20 @@ impl SchemaComparison<'_> {
         let SchemaComparison { a, b, to, .. } = *self;
         for own in a.user_triggers() {
             if b.triggers.iter().any(|other| other.eq_ignore_ascii_case(own)) {
+                let events = [a, b].map(|table| {
+                    let mut described = table.described_triggers().iter();
+                    Some(&described.find(|it| it.name.eq_ignore_ascii_case(own))?.events)
+                });
+                if self.of_a.engine == to
+                    && matches!(events, [Some(in_a), Some(in_b)] if in_a != in_b)
+                {
+                    self.harm(
+                        "trigger",
+                        own,
+                        &format!("the trigger {own} has other events in B"),
+                        None,
+                    );
+                }
                 continue;
             }
             let is_disabled = b.described_triggers().iter().any(|other| other.name == *own);
@@ -89,8 +103,17 @@ impl SchemaComparison<'_> {
         let function = format!("{ON_UPDATE_TRIGGER}{hash:016x}");
         let table = table_name(&self.b.name, to);
         let own = syncline_base::change::quoted(&column.name);
+        // In a BEFORE trigger, NEW lacks the generated columns. Their names are only data, so that they can be dropped.
+        let generated = self.b.columns.iter().filter(|it| it.generated);
+        let generated = String::from_iter(generated.map(|it| format!(" - {}", text(&it.name, to))));
+        let has_changed = match generated.is_empty() {
+            true => "NEW *<> OLD".to_owned(),
+            false => {
+                format!("(to_jsonb(NEW){generated})::text <> (to_jsonb(OLD){generated})::text")
+            }
+        };
         let body = format!(
-            "BEGIN IF TG_NARGS = 0 AND current_setting('syncline.assigned', true) IS DISTINCT FROM 'on' AND NEW *<> OLD \
+            "BEGIN IF TG_NARGS = 0 AND current_setting('syncline.assigned', true) IS DISTINCT FROM 'on' AND {has_changed} \
              THEN NEW.{own} := {now}; END IF; \
              PERFORM set_config('syncline.assigned', CASE TG_NARGS WHEN 0 THEN 'off' ELSE 'on' END, true); RETURN NEW; END"
         );
@@ -99,9 +122,10 @@ impl SchemaComparison<'_> {
         );
         Some(format!(
             "CREATE OR REPLACE FUNCTION {function}() RETURNS trigger LANGUAGE plpgsql AS {}; \
-             CREATE TRIGGER {function}_1 BEFORE UPDATE OF {own} {rest}('assigned'); \
+             CREATE TRIGGER {function}_1 BEFORE UPDATE OF {own} {rest}({}); \
              CREATE TRIGGER {function}_2 BEFORE UPDATE {rest}()",
-            text(&body, to)
+            text(&body, to),
+            text(&column.name, to)
         ))
     }
 
@@ -109,7 +133,13 @@ impl SchemaComparison<'_> {
     fn row_security(&mut self) {
         let SchemaComparison { a, b, to, .. } = *self;
         let [own, other] = [a, b].map(|table| table.details.as_ref()?.row_security.as_ref());
-        let Some(own) = own else { return };
+        let Some(own) = own.filter(|it| it.is_enabled) else {
+            if other.is_some_and(|it| it.is_enabled) {
+                let fix = self.alter_table("DISABLE ROW LEVEL SECURITY");
+                self.harm("row-security", "", "only B has row-level security", fix);
+            }
+            return;
+        };
         if to != Engine::Postgres {
             self.harm("row-security", "", &format!("{to} has no row-level security"), None);
             return;
@@ -128,11 +158,20 @@ impl SchemaComparison<'_> {
             is_safe &= is_harmless_policy(a, clauses);
             fixes.push(format!("CREATE POLICY {} ON {table} {clauses}", name(policy, to)));
         }
-        if other.is_none() {
+        if !in_b.is_enabled {
             fixes.extend(self.alter_table("ENABLE ROW LEVEL SECURITY"));
         }
-        if own.is_forced && !in_b.is_forced {
-            fixes.extend(self.alter_table("FORCE ROW LEVEL SECURITY"));
+        let force = self.alter_table("FORCE ROW LEVEL SECURITY");
+        match (&own.exempt_owner, &in_b.exempt_owner) {
+            (None, Some(_)) => fixes.extend(force),
+            // Only the user knows whether that role is the application's, or one that must see all rows.
+            (Some(owner), Some(other)) if owner != other => {
+                let what = format!(
+                    "the policies do not bind the table's owner, which is {owner} in A, but {other} in B"
+                );
+                self.harm("row-security", "owner", &what, force);
+            }
+            _ => {}
         }
         if !fixes.is_empty() {
             let fix = Some(fixes.join("; "));
@@ -141,20 +180,23 @@ impl SchemaComparison<'_> {
         }
     }
 
+    fn has_lost_folding(&self, column: &str) -> bool {
+        self.a.column(column).is_some_and(|it| equates_cases(it, self.of_a))
+            && self.b.column(column).is_some_and(|it| {
+                matches!(it.kind, Type::Text { .. } | Type::Stored) && !ignores_case(it, self.of_b)
+            })
+    }
+
     /// Removes those of B's computed unique `indexes` that stand in for a key of A.
     pub fn case_insensitive_keys(&mut self, indexes: &mut Vec<String>) {
-        let SchemaComparison { a, b, of_a, of_b, to, .. } = *self;
-        let is_lost = |own: &&String| {
-            // The values of an ENUM are spelled like its labels.
-            let is_free = |it: &&Column| {
-                !it.declared.starts_with("enum(") && !it.declared.starts_with("set(")
-            };
-            let is_text = |it: &Column| matches!(it.kind, Type::Text { .. } | Type::Stored);
-            a.column(own).filter(is_free).is_some_and(|it| ignores_case(it, of_a))
-                && b.column(own).is_some_and(|it| is_text(it) && !ignores_case(it, of_b))
-        };
+        let SchemaComparison { a, b, of_a, to, .. } = *self;
         for key in a.keys().filter(|key| key.iter().all(|it| b.column(it).is_some())) {
-            let lost: Vec<&String> = key.iter().filter(is_lost).collect();
+            let folds = |own: &String| a.column(own).is_some_and(|it| equates_cases(it, of_a));
+            if to == Engine::Sqlite && of_a.engine != to && key.iter().any(folds) {
+                let what = format!("in {}, SQLite can ignore only the case of A to Z", unique(key));
+                self.harm("ascii-case", &key.join("+"), &what, None);
+            }
+            let lost: Vec<&String> = key.iter().filter(|it| self.has_lost_folding(it)).collect();
             if lost.is_empty() {
                 continue;
             }
@@ -171,7 +213,7 @@ impl SchemaComparison<'_> {
             };
             let parts = key.iter().map(part).collect::<Vec<_>>().join(", ");
             let table = table_name(&b.name, to);
-            let fix = match to {
+            let mut fix = match to {
                 Engine::Postgres => Some(format!("CREATE UNIQUE INDEX ON {table} ({parts})")),
                 Engine::Sqlite => {
                     let index = name(&format!("{}_{}_lower", b.name, key.join("_")), to);
@@ -185,23 +227,59 @@ impl SchemaComparison<'_> {
                 Engine::Postgres => a.column(own).is_some_and(|it| it.declared.ends_with("citext")),
                 Engine::Sqlite => a.made_by.concat().to_ascii_uppercase().contains("NOCASE"),
             };
-            let what = format!("{} ignores case only in A", unique(key));
-            self.harm("case", &key.join("+"), &what, fix).carried_if(lost.iter().all(is_known));
+            let is_known = lost.iter().all(is_known);
+            let mut what = format!("{} ignores case only in A", unique(key));
+            if !is_known && [of_a.engine, to] == [Engine::Postgres; 2] {
+                what += "; create A's collation in B, and give it to the column";
+                fix = None;
+            }
+            self.harm("case", &key.join("+"), &what, fix).carried_if(is_known);
         }
     }
 
     /// Whether B's index covers all rows and exactly these columns, and folds the case of at least `count` of them.
     fn folds(&self, index: &str, key: &[String], count: usize) -> bool {
-        let tokens = tokenize(index, self.to).unwrap_or_default();
-        let start = tokens.iter().position(|it| *it == DdlToken::Sign("(")).unwrap_or_default();
-        // PostgreSQL prints casts, whose types may be spelled like columns.
-        let parts = tokens[start..].windows(2).filter(|it| it[0] != DdlToken::Sign("::"));
-        let names: Vec<&str> = parts.filter_map(|it| it[1].name()).collect();
-        let uses = |word: &str| names.iter().filter(|it| it.eq_ignore_ascii_case(word)).count();
+        let tokens = index_body(index, self.to);
         let is_in_key = |own: &str| key.iter().any(|it| it.eq_ignore_ascii_case(own));
-        uses("lower") + uses("upper") + uses("casefold") >= count
+        foldings(&tokens) >= count
             && !tokens.iter().any(|it| it.is("WHERE"))
-            && self.b.columns.iter().all(|it| (uses(&it.name) > 0) == is_in_key(&it.name))
+            && self.b.columns.iter().all(|it| uses_column(&tokens, &it.name) == is_in_key(&it.name))
+    }
+
+    /// The keys that both sides have, but with which B refuses writes that A accepts.
+    fn stricter_keys(&mut self) {
+        let SchemaComparison { a, b, of_a, of_b, .. } = *self;
+        let has_other_collation = |own: &String| {
+            let rules = [(a, of_a), (b, of_b)].map(|(table, definition)| {
+                table
+                    .column(own)
+                    .filter(|it| equates_cases(it, definition))
+                    .and_then(collation_rules)
+            });
+            matches!(rules, [Some(in_a), Some(in_b)] if in_a != in_b)
+        };
+        for key in a.keys().filter(|key| b.keys().any(|other| are_same(key, other))) {
+            let mut harm = |what| {
+                _ = self.harm("stricter", &key.join("+"), &format!("{} {what}", unique(key)), None)
+            };
+            if !of_b.timing(key).starts_with(of_a.timing(key)) {
+                harm(format!("is{} only in A", of_a.timing(key)));
+            } else if key.iter().any(has_other_collation) {
+                harm("has another collation in B, under which more texts may be equal".into());
+            }
+        }
+        for key in &a.foreign_keys {
+            let Some(in_b) = of_b.reference(&key.columns) else { continue };
+            let what = if of_a.is_deferred(&key.columns) && !in_b.is_deferred {
+                "is INITIALLY DEFERRED"
+            } else if key.columns.iter().any(|it| self.has_lost_folding(it)) {
+                "ignores case"
+            } else {
+                continue;
+            };
+            let what = format!("{} {what} only in A", foreign_key(key));
+            self.harm("stricter", &key.columns.join("+"), &what, None);
+        }
     }
 
     fn features(&mut self) {
@@ -210,7 +288,7 @@ impl SchemaComparison<'_> {
             let unsupported = table.details.iter().flat_map(|it| it.unsupported.clone());
             unsupported.chain(never_translated(table)).collect::<Vec<_>>()
         });
-        lacking.retain(|feature| !in_b.contains(feature) && feature != "row-level security");
+        lacking.retain(|feature| !in_b.contains(feature));
         for column in &a.columns {
             let Some(copy) = b.column(&column.name) else { continue };
             if ignores_case(column, of_a) && !ignores_case(copy, of_b) {
@@ -228,6 +306,17 @@ impl SchemaComparison<'_> {
             }
         }
     }
+}
+
+/// Whether the column's values can be equal in different cases. Those of an ENUM or a SET are spelled like its labels.
+fn equates_cases(column: &Column, definition: &TableDefinition) -> bool {
+    let has_labels = column.declared.starts_with("enum(") || column.declared.starts_with("set(");
+    !has_labels && ignores_case(column, definition)
+}
+
+/// MySQL's collation without its character set.
+fn collation_rules(column: &Column) -> Option<&str> {
+    Some(column.declared.rsplit_once(" COLLATE ")?.1.split_once('_')?.1)
 }
 
 /// MySQL's other collations count as folding because they ignore trailing spaces.

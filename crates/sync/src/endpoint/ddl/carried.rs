@@ -3,10 +3,12 @@
 use super::super::table::Fidelity;
 use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::allowlist::{has_lost_its_type, is_harmless};
+use super::concession::ACTION_COLUMNS;
 use super::condition::{translated, translated_number};
+use super::constraint::reference_clause;
 use super::defaults::{DefaultOutcome, DefaultValue, default_for};
-use super::definition::is_plain_index;
-use super::tokens::{DdlToken, closing, listed, name, table_name, tokenize, written};
+use super::definition::{is_plain_index, is_verbatim};
+use super::tokens::{DdlToken, closing, listed, name, names, table_name, tokenize, written};
 use super::types::{self, calls_refused, is_harmless_in};
 use super::{ColumnDefinition, ConstraintKind, SpecialIndex, TableDefinition};
 
@@ -105,7 +107,7 @@ impl<'t> Carried<'t> {
         let keys = [&table.key].into_iter().chain(&table.unique);
         let missing: Vec<_> = keys.filter(|key| !carried.has_all(key)).collect();
         for key in missing {
-            let what = format!("UNIQUE ({})", carried.names(key));
+            let what = format!("UNIQUE ({})", names(key, to));
             carried.lose(&what, &format!("ADD {what}"));
         }
         carried.definition = definition;
@@ -130,14 +132,9 @@ impl<'t> Carried<'t> {
         (key, self.table.unique.iter().filter(|key| self.has_all(key)).collect())
     }
 
-    /// Whether the copy gets the names, collations and user-defined types of a table of its own engine.
-    pub(crate) fn is_verbatim(&self) -> bool {
-        self.is_same_engine && self.table.fidelity() == Fidelity::Full
-    }
-
     /// MySQL's collation for the table's later columns.
     pub(crate) fn table_collation(&self) -> Option<&str> {
-        self.definition.as_ref().filter(|_| self.is_verbatim())?.collation.as_deref()
+        self.definition.as_ref().filter(|_| is_verbatim(self.table, self.to))?.collation.as_deref()
     }
 
     /// `CONSTRAINT name `, or nothing.
@@ -159,10 +156,10 @@ impl<'t> Carried<'t> {
             std::iter::once(key).chain(unique.iter().map(|it| &it[..])).filter(|it| !it.is_empty())
         {
             let named = self.definition.as_ref().and_then(|it| it.named(false, columns));
-            let (own, list) = (named.map(|it| &*it.name), self.names(columns));
+            let (own, list) = (named.map(|it| &*it.name), names(columns, self.to));
             // A table without a primary key gets one, unless it is copied verbatim.
-            let is_unique =
-                self.is_verbatim() && named.is_some_and(|it| it.kind != ConstraintKind::Primary);
+            let is_unique = is_verbatim(self.table, self.to)
+                && named.is_some_and(|it| it.kind != ConstraintKind::Primary);
             let is_index = self.to == Engine::Postgres
                 && named.is_some_and(|it| it.kind == ConstraintKind::UniqueIndex);
             let timing = named.filter(|_| self.is_same_engine).map_or("", |it| it.timing);
@@ -192,34 +189,32 @@ impl<'t> Carried<'t> {
         (clauses, indexes)
     }
 
-    /// What precedes FOREIGN KEY: the key's name, or nothing.
-    pub(crate) fn reference_naming(&self, key: &ForeignKey) -> String {
-        self.naming(
-            self.definition
-                .as_ref()
-                .and_then(|it| it.named(true, &key.columns))
-                .map(|it| &*it.name),
-        )
+    /// The clause of CREATE TABLE or ALTER TABLE for a foreign key.
+    pub(crate) fn reference(&self, key: &ForeignKey) -> String {
+        let definition = self.definition.as_ref();
+        let own = definition.and_then(|it| it.named(true, &key.columns)).map(|it| &*it.name);
+        let is_deferred = self.table.fidelity() != Fidelity::Shared
+            && definition.is_some_and(|it| it.is_deferred(&key.columns));
+        let parent = (&*key.parent, &key.parent_columns[..]);
+        let actions = self.actions(key);
+        self.naming(own) + &reference_clause(&key.columns, parent, &actions, is_deferred, self.to)
     }
 
-    /// Whether this foreign key is checked only at COMMIT.
-    pub(crate) fn is_deferred(&self, key: &ForeignKey) -> bool {
-        let reference = self.definition.as_ref().and_then(|it| it.reference(&key.columns));
-        self.table.fidelity() != Fidelity::Shared && reference.is_some_and(|it| it.is_deferred)
-    }
-
-    /// What a foreign key does with rows whose parent goes, as it is written behind it.
-    pub fn actions(&self, key: &ForeignKey) -> String {
+    /// The foreign key's referential actions that the copy can have.
+    pub fn actions(&self, key: &ForeignKey) -> Vec<String> {
         let actions =
             self.definition.iter().flat_map(|definition| definition.actions(&key.columns));
         let takes_null =
             |name: &String| self.table.column(name).is_some_and(|column| !column.not_null);
         let is_possible = |action: &&String| match self.to {
+            _ if action.ends_with(')') => {
+                self.to == Engine::Postgres && !self.table.is_refused(ACTION_COLUMNS)
+            }
             Engine::Mysql if action.ends_with("DEFAULT") => false,
             Engine::Mysql if action.ends_with("NULL") => key.columns.iter().all(takes_null),
             _ => true,
         };
-        actions.filter(is_possible).map(|action| format!(" {action}")).collect()
+        actions.filter(is_possible).cloned().collect()
     }
 
     fn column_of(
@@ -277,7 +272,9 @@ impl<'t> Carried<'t> {
                     && self.to != Engine::Sqlite;
             carried.is_numbered = is_integer && (is_key || self.to == Engine::Postgres);
             carried.numbering = match self.is_same_engine {
-                true if own.is_always_numbered && self.is_verbatim() => Numbering::Always,
+                true if own.is_always_numbered && is_verbatim(self.table, self.to) => {
+                    Numbering::Always
+                }
                 true if !own.is_numbered => Numbering::Serial,
                 _ => Numbering::ByDefault,
             };
@@ -305,7 +302,10 @@ impl<'t> Carried<'t> {
                 "{table}: check the DEFAULT of {own}: A prints some characters as ?"
             ));
         }
-        if self.is_verbatim() && !is_harmless(default) && is_harmless_in(self.table, default) {
+        if is_verbatim(self.table, self.to)
+            && !is_harmless(default)
+            && is_harmless_in(self.table, default)
+        {
             carried.default = Some(DefaultValue::Expression(written(default, self.to)));
             return carried;
         }
@@ -318,8 +318,9 @@ impl<'t> Carried<'t> {
             DefaultOutcome::Nothing => {}
             DefaultOutcome::Lost => {
                 let sql = written(default, self.to);
+                let value = if sql.starts_with('(') { sql.clone() } else { format!("({sql})") };
                 let alter =
-                    format!("ALTER COLUMN {} SET DEFAULT {sql}", name(&column.name, self.to));
+                    format!("ALTER COLUMN {} SET DEFAULT {value}", name(&column.name, self.to));
                 self.lose(&format!("DEFAULT {sql} of {}", column.name), &alter);
             }
         }
@@ -371,13 +372,19 @@ impl<'t> Carried<'t> {
         {
             return self.special_indexes.push(index);
         }
-        let part = |part: &[DdlToken]| match part {
-            [DdlToken::Name(column), DdlToken::Sign("("), DdlToken::Number(length), ..]
-                if !self.is_same_engine =>
-            {
-                format!("substr({}, 1, {length})", name(column, self.to))
-            }
-            _ => written(part, self.to),
+        let part = |part: &[DdlToken]| {
+            let [DdlToken::Name(column), rest @ ..] = part else { return written(part, self.to) };
+            let named = name(column, self.to);
+            let sql = match rest {
+                _ if self.is_same_engine => return written(part, self.to),
+                [DdlToken::Sign("("), DdlToken::Number(length), ..] => {
+                    format!("substr({named}, 1, {length})")
+                }
+                _ => named,
+            };
+            let ignores_case =
+                self.table.column(column).is_some_and(|it| it.declared.ends_with("_ci"));
+            if ignores_case { format!("lower({sql})") } else { sql }
         };
         let parts = listed(parts).into_iter().map(part).collect::<Vec<_>>().join(", ");
         // Index names are per table in MySQL, and per schema elsewhere.
@@ -451,10 +458,6 @@ impl<'t> Carried<'t> {
         }
     }
 
-    fn names(&self, names: &[String]) -> String {
-        names.iter().map(|column| name(column, self.to)).collect::<Vec<_>>().join(", ")
-    }
-
     /// Notes what is missing, and the statement that adds it.
     fn lose(&mut self, what: &str, alter: &str) {
         let table = &self.table.name;
@@ -462,9 +465,15 @@ impl<'t> Carried<'t> {
             format!("{table}: not carried over: {what}; SQLite takes it only in CREATE TABLE")
         } else {
             // A key has no expression, but its column has one.
-            let next = match self.is_same_engine || alter.starts_with("ADD UNIQUE") {
-                true => "add it with".to_owned(),
-                false => format!("write its expression for {}, then run", self.to),
+            let next = if alter.starts_with("ADD UNIQUE")
+                || self.is_same_engine && self.to != Engine::Mysql
+            {
+                "add it with".to_owned()
+            } else if self.is_same_engine {
+                // MySQL and MariaDB have different functions.
+                "write its expression for B's server, then run".to_owned()
+            } else {
+                format!("write its expression for {}, then run", self.to)
             };
             let named = table_name(table, self.to);
             format!("{table}: not carried over: {what}; {next}: ALTER TABLE {named} {alter}")

@@ -18,6 +18,9 @@ use super::{TableDefinition, parent_of, refers_to_key};
 /// The feature that MySQL refuses if a row could be too large.
 pub(crate) const LENGTHS: &str = "the widest text columns";
 
+/// The feature that PostgreSQL refuses before version 15.
+pub(super) const ACTION_COLUMNS: &str = "ON DELETE";
+
 pub(crate) fn is_refusal(error: &Error) -> bool {
     matches!(error.kind(), Kind::Invalid | Kind::Forbidden | Kind::Behind)
 }
@@ -146,6 +149,9 @@ fn features(table: &Table, to: Engine) -> Vec<(&'static str, String)> {
         for column in &definition.columns {
             found.extend(column.is_virtual.then_some(("the attribute", "VIRTUAL")));
             found.extend(column.is_invisible.then_some(("the attribute", "INVISIBLE")));
+        }
+        if definition.references.iter().flat_map(|it| &it.actions).any(|it| it.ends_with(')')) {
+            found.push(("the column list in", ACTION_COLUMNS));
         }
         let of_columns =
             definition.columns.iter().flat_map(|it| it.default.iter().chain(&it.generated));

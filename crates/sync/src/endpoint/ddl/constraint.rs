@@ -5,8 +5,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::super::{Engine, ForeignKey, Table};
-use super::tokens::{name, table_name};
-use super::{ACTIONS, ConstraintKind, TableDefinition, are_same};
+use super::definition::actions;
+use super::tokens::{name, names, table_name, tokenize};
+use super::{ConstraintKind, TableDefinition, are_same};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Constraint {
@@ -21,7 +22,7 @@ pub(crate) struct Constraint {
 struct Referenced {
     parent: String,
     columns: Vec<String>,
-    /// Only those of [`ACTIONS`] count.
+    /// They are parsed again before they are used.
     actions: Vec<String>,
     is_deferred: bool,
 }
@@ -127,7 +128,7 @@ impl Constraint {
 
     pub fn add_statement(&self, engine: Engine) -> String {
         let (table, own) = (table_name(&self.table, engine), name(&self.name, engine));
-        let columns = list(&self.columns, "", engine);
+        let columns = names(&self.columns, engine);
         let Some(to) = &self.reference else {
             return match self.kind {
                 ConstraintKind::UniqueIndex => {
@@ -136,21 +137,15 @@ impl Constraint {
                 _ => format!("ALTER TABLE {table} ADD CONSTRAINT {own} UNIQUE ({columns})"),
             };
         };
-        let known = ["DELETE", "UPDATE"]
-            .into_iter()
-            .flat_map(|event| ACTIONS.map(|it| format!("ON {event} {it}")));
-        let actions: Vec<String> = known.filter(|action| to.actions.contains(action)).collect();
-        let timing = match engine {
-            Engine::Postgres if to.is_deferred => " DEFERRABLE INITIALLY DEFERRED",
-            Engine::Postgres => " DEFERRABLE",
-            Engine::Mysql | Engine::Sqlite => "",
-        };
-        format!(
-            "ALTER TABLE {table} ADD CONSTRAINT {own} FOREIGN KEY ({columns}) REFERENCES {} ({}) {}{timing}",
-            table_name(&to.parent, engine),
-            list(&to.columns, "", engine),
-            actions.join(" ")
-        )
+        let stored = tokenize(&to.actions.join(" "), Engine::Postgres).unwrap_or_default();
+        let clause = reference_clause(
+            &self.columns,
+            (&to.parent, &to.columns),
+            &actions(&stored),
+            to.is_deferred,
+            engine,
+        );
+        format!("ALTER TABLE {table} ADD CONSTRAINT {own} {clause}")
     }
 
     /// The condition for the rows that have no parent, or that share their unique value with another row.
@@ -175,6 +170,28 @@ impl Constraint {
             equal.join(" AND ")
         )
     }
+}
+
+/// The FOREIGN KEY clause. In PostgreSQL it can always be deferred, so that a batch may bring rows in any order.
+pub(super) fn reference_clause(
+    columns: &[String],
+    (parent, referenced): (&str, &[String]),
+    actions: &[String],
+    is_deferred: bool,
+    to: Engine,
+) -> String {
+    let (columns, parent) = (names(columns, to), table_name(parent, to));
+    let referenced = match referenced {
+        [] => String::new(),
+        _ => format!(" ({})", names(referenced, to)),
+    };
+    let actions = String::from_iter(actions.iter().map(|it| format!(" {it}")));
+    let timing = match to {
+        Engine::Postgres | Engine::Sqlite if is_deferred => " DEFERRABLE INITIALLY DEFERRED",
+        Engine::Postgres => " DEFERRABLE",
+        Engine::Mysql | Engine::Sqlite => "",
+    };
+    format!("FOREIGN KEY ({columns}) REFERENCES {parent}{referenced}{actions}{timing}")
 }
 
 fn list(columns: &[String], prefix: &str, engine: Engine) -> String {

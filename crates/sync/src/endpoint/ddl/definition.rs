@@ -67,7 +67,7 @@ pub(super) struct ColumnDefinition {
 #[derive(Debug)]
 pub(super) struct ReferentialActions {
     pub columns: Vec<String>,
-    /// `ON DELETE CASCADE` and the like, as all engines write it.
+    /// `ON DELETE CASCADE` and the like, as all engines write it. Only PostgreSQL's end in a list of columns.
     pub actions: Vec<String>,
     /// INITIALLY DEFERRED.
     pub is_deferred: bool,
@@ -76,7 +76,7 @@ pub(super) struct ReferentialActions {
 }
 
 /// The referential actions that change rows.
-pub(super) const ACTIONS: [&str; 3] = ["CASCADE", "SET NULL", "SET DEFAULT"];
+const ACTIONS: [&str; 3] = ["CASCADE", "SET NULL", "SET DEFAULT"];
 
 /// What the definition of a column or a constraint begins with; the last five only in MySQL.
 const CONSTRAINTS: [&str; 10] = [
@@ -165,6 +165,15 @@ impl TableDefinition {
         self.named.iter().find(|it| {
             (it.kind == ConstraintKind::Foreign) == is_foreign && are_same(&it.columns, columns)
         })
+    }
+
+    /// The DEFERRABLE clause of the primary or unique key on these columns, or nothing.
+    pub fn timing(&self, columns: &[String]) -> &'static str {
+        self.named(false, columns).map_or("", |it| it.timing)
+    }
+
+    pub fn is_deferred(&self, columns: &[String]) -> bool {
+        self.reference(columns).is_some_and(|it| it.is_deferred)
     }
 
     pub fn conditions(&self) -> impl Iterator<Item = &Vec<DdlToken>> {
@@ -376,6 +385,11 @@ pub(crate) fn source_engine(table: &Table) -> Option<Engine> {
     table.made_by.first().map(|sql| engine_of(sql))
 }
 
+/// Whether the copy gets the names, collations and user-defined types of a table of its own engine.
+pub(super) fn is_verbatim(table: &Table, to: Engine) -> bool {
+    source_engine(table) == Some(to) && table.fidelity() == Fidelity::Full
+}
+
 pub(super) fn engine_of(sql: &str) -> Engine {
     match sql {
         _ if sql.starts_with(POSTGRES) => Engine::Postgres,
@@ -385,7 +399,7 @@ pub(super) fn engine_of(sql: &str) -> Engine {
 }
 
 /// What follows ON DELETE and ON UPDATE, where it changes rows.
-fn actions(tokens: &[DdlToken]) -> Vec<String> {
+pub(super) fn actions(tokens: &[DdlToken]) -> Vec<String> {
     let word = |at: usize| {
         tokens.get(at).and_then(DdlToken::name).unwrap_or_default().to_ascii_uppercase()
     };
@@ -393,7 +407,11 @@ fn actions(tokens: &[DdlToken]) -> Vec<String> {
         let (event, verb) = (word(at + 1), word(at + 2));
         let action = if verb == "SET" { format!("SET {}", word(at + 3)) } else { verb };
         let is_known = ["DELETE", "UPDATE"].contains(&&*event) && ACTIONS.contains(&&*action);
-        is_known.then(|| format!("ON {event} {action}"))
+        if tokens.get(at + 4) != Some(&DdlToken::Sign("(")) || !action.starts_with("SET") {
+            return is_known.then(|| format!("ON {event} {action}"));
+        }
+        let columns = tokens::names(&Item { tokens, at }.names(), Engine::Postgres);
+        is_known.then(|| format!("ON {event} {action} ({columns})"))
     };
     (0..tokens.len()).filter(|at| tokens[*at].is("ON")).filter_map(action).collect()
 }

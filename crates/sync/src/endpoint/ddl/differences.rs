@@ -1,7 +1,7 @@
 //! Compares a table with its copy, and says what each difference means for an application that moves there.
 //!
 //! A difference is harmful if the same statements would store, delete or show other data in B, or if B is certain to
-//! refuse ordinary writes. A check that only one side has is not: it changes no value, and its errors are visible.
+//! refuse ordinary writes, or has a key of A in a stricter form. A check that only one side has is not: it changes no value, and its errors are visible.
 //! This file has the columns and constraints, and [`behaviour`](super::behaviour) has the rest.
 //!
 //! Left out: the width of types other than text, plain indexes, and rights. Between two engines, an expression that
@@ -13,9 +13,12 @@ use super::super::table::TypeDefinition;
 use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::carried::{is_json_check, is_next_number};
 use super::condition::translated;
+use super::constraint::reference_clause;
 use super::defaults::{DefaultOutcome, DefaultValue, constant, default_for, is_null};
 use super::omissions::{foreign_key, unique};
-use super::tokens::{DdlToken, closing, name, table_name, text, tokenize, written};
+use super::tokens::{
+    DdlToken, calls, closing, name, names, table_name, text, tokenize, uses_column, written,
+};
 use super::{Carried, ColumnDefinition, TableDefinition, are_same};
 
 pub(crate) struct SchemaDifference {
@@ -235,16 +238,11 @@ impl SchemaComparison<'_> {
         }
         let fix = match (&own, &other) {
             (None, None) => return,
-            (Some(own), Some(other)) if self.is_same_default(own, other, copy) => return,
+            (Some(own), Some(other)) if self.is_same_default(own, other, column, copy) => return,
             (None, Some(_)) => self.alter(copy, "DROP DEFAULT"),
-            (Some(own), _) => {
-                match default_for(own, copy, self.clock_engine(column, copy), self.to) {
-                    DefaultOutcome::Value(
-                        DefaultValue::Literal(sql) | DefaultValue::Expression(sql),
-                    ) => self.alter(copy, &format!("SET DEFAULT ({sql})")),
-                    DefaultOutcome::Nothing | DefaultOutcome::Lost => None,
-                }
-            }
+            (Some(own), _) => self
+                .translated_default(own, column, copy)
+                .and_then(|sql| self.alter(copy, &format!("SET DEFAULT ({sql})"))),
         };
         let [shown_a, shown_b] = [&own, &other]
             .map(|it| it.as_ref().map_or("none".to_owned(), |it| written(it, self.to)));
@@ -257,23 +255,53 @@ impl SchemaComparison<'_> {
         }
     }
 
-    /// A's engine, or SQLite if `copy` keeps A's instants without their zone. Those are in UTC, like SQLite's clock.
-    fn clock_engine(&self, column: &Column, copy: &Column) -> Engine {
-        match (column.kind, copy.kind) {
-            (Type::Timestamptz { .. }, Type::Timestamp { .. }) => Engine::Sqlite,
-            _ => self.of_a.engine,
+    /// A's default as SQL for `copy`.
+    fn translated_default(
+        &self,
+        own: &[DdlToken],
+        column: &Column,
+        copy: &Column,
+    ) -> Option<String> {
+        // MariaDB's `uuid()` is text, which only its own type UUID stores in 16 bytes.
+        if column.declared == "uuid" && copy.declared.starts_with("binary") {
+            return None;
         }
+        let has_zone = |it: &Column| matches!(it.kind, Type::Timestamptz { .. });
+        // A's instants are in UTC if `copy` keeps them without their zone, like SQLite's clock.
+        let from =
+            if has_zone(column) && !has_zone(copy) { Engine::Sqlite } else { self.of_a.engine };
+        let DefaultOutcome::Value(DefaultValue::Literal(sql) | DefaultValue::Expression(sql)) =
+            default_for(own, copy, from, self.to)
+        else {
+            return None;
+        };
+        // MySQL's TIMESTAMP converts from the session's zone by itself.
+        Some(if has_zone(copy) && from != self.to {
+            sql.replace("utc_timestamp", "now")
+        } else {
+            sql
+        })
     }
 
-    fn is_same_default(&self, own: &[DdlToken], other: &[DdlToken], column: &Column) -> bool {
+    fn is_same_default(
+        &self,
+        own: &[DdlToken],
+        other: &[DdlToken],
+        column: &Column,
+        copy: &Column,
+    ) -> bool {
         let [own, other] =
-            [own, other].map(|it| Vec::from_iter(it.iter().map(|it| respelled(it, column))));
+            [own, other].map(|it| Vec::from_iter(it.iter().map(|it| respelled(it, copy))));
         let (own, other) = (&own[..], &other[..]);
-        match [own, other].map(|default| constant(default, column, self.to)) {
+        match [own, other].map(|default| constant(default, copy, self.to)) {
             [Some(DefaultValue::Literal(own)), Some(DefaultValue::Literal(other))] => {
                 is_same_literal(&own, &other)
             }
-            [None, None] => self.of_a.engine != self.to || self.may_be_equal(own, other),
+            [None, None] if self.of_a.engine == self.to => self.may_be_equal(own, other),
+            [None, None] => self
+                .translated_default(own, column, copy)
+                .and_then(|sql| tokenize(&sql, self.to))
+                .is_none_or(|own| is_same_clock(&own, other, self.to)),
             // B cannot have a value such as the date 0000-00-00, so the user has chosen another.
             [None, Some(_)] => {
                 self.of_a.engine != self.to
@@ -288,23 +316,21 @@ impl SchemaComparison<'_> {
         if self.of_a.engine == self.to {
             return normalized(own, self.to) == normalized(other, self.to);
         }
-        let mentions = |tokens: &[DdlToken], column: &Column| {
-            tokens.iter().filter_map(DdlToken::name).any(|it| it.eq_ignore_ascii_case(&column.name))
-        };
-        self.b.columns.iter().all(|column| mentions(own, column) == mentions(other, column))
+        self.b.columns.iter().all(|it| uses_column(own, &it.name) == uses_column(other, &it.name))
     }
 
     /// The columns as a list for B's statements; `None` if the table lacks one.
     pub fn list(&self, table: &Table, columns: &[String]) -> Option<String> {
-        let names = columns.iter().map(|it| Some(name(&table.column(it)?.name, self.to)));
-        Some(names.collect::<Option<Vec<_>>>()?.join(", "))
+        Some(names(&spelled_as_in(table, columns)?, self.to))
     }
 
     fn unique_keys(&mut self) {
         let SchemaComparison { a, b, to, .. } = *self;
         for key in a.keys().filter(|key| !b.keys().any(|other| are_same(key, other))) {
             if let Some(list) = self.list(b, key) {
-                let fix = self.alter_table(&format!("ADD UNIQUE ({list})"));
+                let timing = self.of_a.timing(key);
+                let fix = self.alter_table(&format!("ADD UNIQUE ({list}){timing}"));
+                let fix = fix.filter(|_| to == Engine::Postgres || timing.is_empty());
                 self.harm("unique", &key.join("+"), &format!("B lacks {}", unique(key)), fix)
                     .carried_if(true);
             }
@@ -314,32 +340,51 @@ impl SchemaComparison<'_> {
         }
         let [own, mut other] = [a, b].map(|table| Carried::of(table, to).lost_indexes);
         self.case_insensitive_keys(&mut other);
-        let more = |side: &str, indexes: &[String]| {
-            format!("{side} has more partial or computed unique indexes: {}", indexes.join("; "))
-        };
-        if own.len() > other.len() {
-            self.harm("unique-index", "", &more("A", &own), None);
-        } else if own.len() < other.len() {
-            self.report(&more("B", &other), None);
+        // MySQL's indexes have been rewritten for B.
+        let dialect = if self.of_a.engine == Engine::Mysql { to } else { self.of_a.engine };
+        for index in own {
+            let body = index_body(&index, dialect);
+            match other.iter().position(|it| self.is_same_index(&body, &index_body(it, to))) {
+                Some(at) => _ = other.remove(at),
+                None => _ = self.harm("unique-index", "", &format!("B lacks A's {index}"), None),
+            }
         }
+        for index in other {
+            self.report(&format!("only B has {index}"), None);
+        }
+    }
+
+    /// An index may have its condition inside an expression instead, as it must in MySQL.
+    fn is_same_index(&self, own: &[DdlToken], other: &[DdlToken]) -> bool {
+        let [end, other_end] = [own, other].map(|it| it.iter().position(|it| it.is("WHERE")));
+        self.may_be_equal(own, other)
+            // MySQL's collations ignore case without a function.
+            && (self.to == Engine::Mysql || foldings(own) <= foldings(other))
+            && end.zip(other_end).is_none_or(|(n, m)| self.may_be_equal(&own[..n], &other[..m]))
     }
 
     fn missing_foreign_keys<'p>(&mut self, copy_of: &dyn Fn(&str) -> Option<&'p Table>) {
         for key in &self.a.foreign_keys {
             let Some(parent) = copy_of(&key.parent) else { continue };
-            let Some(columns) = self.list(self.b, &key.columns) else { continue };
+            let Some(columns) = spelled_as_in(self.b, &key.columns) else { continue };
             let actions = self.of_a.actions(&key.columns);
             if !self.b.foreign_keys.iter().any(|other| is_same_reference(key, other)) {
                 let referenced =
                     if key.parent_columns.is_empty() { &parent.key } else { &key.parent_columns };
-                let fix = self.list(parent, referenced).and_then(|referenced| {
-                    self.alter_table(&format!(
-                        "ADD FOREIGN KEY ({columns}) REFERENCES {} ({referenced}){}{}",
-                        table_name(&parent.name, self.to),
-                        Carried::of(self.a, self.to).actions(key),
-                        if self.to == Engine::Postgres { " DEFERRABLE" } else { "" }
-                    ))
-                });
+                let kept = Carried::of(self.a, self.to).actions(key);
+                let is_deferred = self.of_a.is_deferred(&key.columns);
+                let is_stricter = kept != actions || is_deferred && self.to == Engine::Mysql;
+                let fix =
+                    spelled_as_in(parent, referenced).filter(|_| !is_stricter).and_then(|it| {
+                        let clause = reference_clause(
+                            &columns,
+                            (&parent.name, &it),
+                            &kept,
+                            is_deferred,
+                            self.to,
+                        );
+                        self.alter_table(&format!("ADD {clause}"))
+                    });
                 // MySQL can also refer to columns that are no key.
                 let is_possible = parent.keys().any(|it| are_same(it, referenced));
                 let what = format!("B lacks {}", foreign_key(key));
@@ -403,6 +448,33 @@ impl SchemaComparison<'_> {
             _ => self.may_be_equal(own.0, other.0),
         }
     }
+}
+
+/// `None` if the table lacks one of the columns.
+fn spelled_as_in(table: &Table, columns: &[String]) -> Option<Vec<String>> {
+    columns.iter().map(|it| Some(table.column(it)?.name.clone())).collect()
+}
+
+/// The columns and the condition of CREATE INDEX.
+pub(super) fn index_body(sql: &str, engine: Engine) -> Vec<DdlToken> {
+    let tokens = tokenize(sql, engine).unwrap_or_default();
+    tokens.into_iter().skip_while(|it| *it != DdlToken::Sign("(")).collect()
+}
+
+/// How many calls fold the case of a text.
+pub(super) fn foldings(tokens: &[DdlToken]) -> usize {
+    calls(tokens).filter(|it| ["lower", "upper", "casefold"].contains(&&*it.to_lowercase())).count()
+}
+
+/// Whether two defaults of one engine are in the same time zone, and whether both or neither are a sum or a difference.
+fn is_same_clock(own: &[DdlToken], other: &[DdlToken], engine: Engine) -> bool {
+    // SQLite's clock is in UTC unless it is told otherwise, and the servers' clocks are local.
+    let other_zone = if engine == Engine::Sqlite { "localtime" } else { "utc" };
+    let [own, other] = [own, other].map(|it| {
+        let is_shifted = it.iter().any(|it| matches!(it, DdlToken::Sign("+" | "-")));
+        (written(it, engine).to_lowercase().contains(other_zone), is_shifted)
+    });
+    own == other
 }
 
 /// A condition, and its SQL for B if it can be translated.

@@ -44,7 +44,7 @@ pub(crate) use carried::{Carried, CarriedColumn};
 pub(crate) use concession::{Concession, LENGTHS, is_refusal, refused_table};
 pub(crate) use constraint::Constraint;
 pub(crate) use defaults::DefaultValue;
-use definition::{ACTIONS, Check, ColumnDefinition, TableDefinition, are_same};
+use definition::{Check, ColumnDefinition, TableDefinition, are_same};
 pub(crate) use definition::{ConstraintKind, names_of_checks, source_engine};
 pub use definition::{MYSQL, POSTGRES};
 pub(crate) use differences::{Effect, SchemaDifference, schema_differences};

@@ -4,6 +4,7 @@ use super::super::sqlite::makes_the_table;
 use super::super::table::Fidelity;
 use super::super::{Column, Engine, ForeignKey, Table};
 use super::allowlist::has_lost_its_type;
+use super::definition::is_verbatim;
 use super::fidelity::constraint_names;
 use super::structure::{are_stored, is_shareable, shared_column};
 use super::tokens::{DdlToken, has_words, tokenize, written};
@@ -27,8 +28,7 @@ pub fn left_out(tables: &[Table], to: Engine) -> Vec<String> {
     let mut notes = Vec::new();
     for table in tables {
         let mut features = never_copied(table);
-        let is_verbatim = to == Engine::Sqlite && makes_the_table(table);
-        if !is_verbatim {
+        if to != Engine::Sqlite || !makes_the_table(table) {
             let carried = Carried::of(table, to);
             notes.extend_from_slice(&carried.lost);
             features.extend(never_translated(table));
@@ -50,7 +50,7 @@ fn is_kept_after_all(what: &str, table: &Table, carried: &Carried<'_>, to: Engin
         let is_of_it = what.strip_suffix(&column.name).is_some_and(|rest| rest.ends_with(" of "));
         let is_kept = what.starts_with("COLLATE ") && of_it.collation.is_some()
             || what.starts_with("INVISIBLE ") && of_it.is_invisible
-            || what.starts_with("GENERATED ALWAYS ") && carried.is_verbatim();
+            || what.starts_with("GENERATED ALWAYS ") && is_verbatim(table, to);
         is_of_it && is_kept
     };
     let folds_as_before = |key: &Vec<String>| {
@@ -192,6 +192,8 @@ fn never_copied(table: &Table) -> Vec<String> {
     let mut features: Vec<String> =
         table.user_triggers().map(|name| format!("the trigger {name}")).collect();
     features.extend(table.details.iter().flat_map(|details| details.unsupported.clone()));
+    let security = table.details.as_ref().and_then(|details| details.row_security.as_ref());
+    features.extend(security.filter(|it| it.is_enabled).map(|_| "row-level security".into()));
     features
 }
 

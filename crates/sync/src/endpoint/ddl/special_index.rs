@@ -3,9 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::super::table::Fidelity;
 use super::super::{Engine, Table};
-use super::source_engine;
+use super::definition::is_verbatim;
 use super::tokens::{DdlToken, closing, name, table_name, tokenize, written};
 use super::types::is_harmless_in;
 
@@ -16,10 +15,6 @@ pub(crate) struct SpecialIndex {
     kind: Option<String>,
     /// What follows the table's name in CREATE INDEX.
     clauses: String,
-}
-
-fn is_verbatim(table: &Table, to: Engine) -> bool {
-    source_engine(table) == Some(to) && table.fidelity() == Fidelity::Full
 }
 
 impl SpecialIndex {

@@ -3,6 +3,7 @@
 use rusqlite::Connection;
 
 use super::super::sqlite::SqliteEndpoint;
+use super::super::table::{Fidelity, TableDetails, TypeDefinition, UserType};
 use super::super::{Endpoint, Engine, Table};
 use super::{Carried, DefaultValue, MYSQL, POSTGRES, check_names, left_out, own_type};
 
@@ -180,6 +181,28 @@ fn expressions_of_another_machine_call_only_known_functions() {
 }
 
 #[test]
+fn only_the_name_of_a_user_defined_type_passes_as_a_cast() {
+    for (declared, suffix, is_carried) in [
+        ("mood", "", true),
+        ("mood", "[]", true),
+        ("shop.\"Mood\"", "", true),
+        ("geometry", "(Point, 4326)", true),
+        ("text || own_function()", "", false),
+        ("text || (SELECT 1)", "", false),
+        ("text; COMMIT", "", false),
+        ("", "regclass", false),
+    ] {
+        let sql = format!("{POSTGRES}CREATE TABLE t (x DEFAULT ('a'::{declared}{suffix}))");
+        let mut t = made_by("CREATE TABLE t (x TEXT)", sql);
+        let definition = TypeDefinition::Enum(Vec::new());
+        let types = vec![UserType { name: "mood".into(), declared: declared.into(), definition }];
+        t.details = Some(TableDetails { types, fidelity: Fidelity::Full, ..Default::default() });
+        let default = default_of(&t, "x", Engine::Postgres);
+        assert_eq!(default.is_some_and(|it| it.contains("::")), is_carried, "{declared}");
+    }
+}
+
+#[test]
 fn references_say_what_happens_to_children() {
     let t = table(
         "CREATE TABLE p (id INTEGER PRIMARY KEY); CREATE TABLE t (id INTEGER PRIMARY KEY, a INT NOT NULL DEFAULT 1 \
@@ -188,11 +211,11 @@ fn references_say_what_happens_to_children() {
     );
     let actions = |to: Engine, column: &str| {
         let key = t.foreign_keys.iter().find(|key| key.columns == [column]).unwrap();
-        Carried::of(&t, to).actions(key)
+        Carried::of(&t, to).actions(key).join(" ")
     };
-    assert_eq!(actions(Engine::Postgres, "a"), " ON DELETE SET DEFAULT");
+    assert_eq!(actions(Engine::Postgres, "a"), "ON DELETE SET DEFAULT");
     assert_eq!(actions(Engine::Mysql, "a"), "");
-    assert_eq!(actions(Engine::Mysql, "b"), " ON DELETE CASCADE ON UPDATE SET NULL");
+    assert_eq!(actions(Engine::Mysql, "b"), "ON DELETE CASCADE ON UPDATE SET NULL");
     assert_eq!(actions(Engine::Postgres, "c"), "");
     assert_eq!(default_of(&t, "a", Engine::Mysql).as_deref(), Some("1"));
 }

@@ -123,6 +123,17 @@ pub(super) fn calls(tokens: &[DdlToken]) -> impl Iterator<Item = &str> {
     tokens.windows(2).filter(|it| it[1] == DdlToken::Sign("(")).filter_map(|it| it[0].name())
 }
 
+/// Whether an expression uses this column. A type, a collation or a function may be spelled like it.
+pub(super) fn uses_column(tokens: &[DdlToken], column: &str) -> bool {
+    tokens.iter().enumerate().any(|(at, token)| {
+        let is_call =
+            matches!(token, DdlToken::Word(_)) && tokens.get(at + 1) == Some(&DdlToken::Sign("("));
+        let is_attribute =
+            tokens[..at].last().is_some_and(|it| *it == DdlToken::Sign("::") || it.is("COLLATE"));
+        !is_call && !is_attribute && token.name().is_some_and(|it| it.eq_ignore_ascii_case(column))
+    })
+}
+
 fn tokenize_sqlite(sql: &str) -> Option<Vec<DdlToken>> {
     let mut tokens = Vec::new();
     let mut at = 0;
@@ -250,6 +261,11 @@ pub(crate) fn name(name: &str, engine: Engine) -> String {
         Engine::Mysql => format!("`{}`", name.replace('`', "``")),
         _ => syncline_base::change::quoted(name),
     }
+}
+
+/// A list of names as SQL of this engine writes it.
+pub(super) fn names(all: &[String], engine: Engine) -> String {
+    Vec::from_iter(all.iter().map(|it| name(it, engine))).join(", ")
 }
 
 /// Joins tokens. No blank precedes a bracket, as MySQL requires for function calls.

@@ -131,8 +131,15 @@ pub(super) fn calls_refused(table: &Table, tokens: &[DdlToken]) -> bool {
 
 /// Like [`is_harmless`], but also allows casts to the table's user-defined types, and no function that B has refused.
 pub(super) fn is_harmless_in(table: &Table, tokens: &[DdlToken]) -> bool {
+    // The type's spelling comes from another machine too, and what is removed here escapes the allowlist.
+    let is_one_name = |cast: &Vec<DdlToken>| match &cast[1..] {
+        [own] => own.name().is_some(),
+        [schema, DdlToken::Sign("."), own] => schema.name().and(own.name()).is_some(),
+        _ => false,
+    };
     let casts: Vec<Vec<DdlToken>> = carried(table)
         .filter_map(|it| tokenize(&format!("::{}", it.declared), Engine::Postgres))
+        .filter(is_one_name)
         .collect();
     let (mut rest, mut without_casts) = (tokens, Vec::new());
     while let [first, after @ ..] = rest {

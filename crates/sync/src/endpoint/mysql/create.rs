@@ -7,7 +7,7 @@
 
 use syncline_base::error::Result;
 
-use super::declared::{Declared, Dialect, is_long, list, quoted};
+use super::declared::{Declared, Dialect, is_long, quoted};
 use super::indexes::{characters_per_column, index_clause};
 use super::row_size::{SizedType, fit};
 use super::session::MysqlSession;
@@ -142,16 +142,6 @@ fn is_unsigned_bigint(column: &Column) -> bool {
     declared.word == "bigint" && declared.is_unsigned
 }
 
-fn reference(key: &ForeignKey, carried: &Carried<'_>) -> String {
-    let (parent, columns) = (quoted(&key.parent), list(&key.parent_columns));
-    let actions = carried.actions(key);
-    format!(
-        "{}FOREIGN KEY ({}) REFERENCES {parent} ({columns}){actions}",
-        carried.reference_naming(key),
-        list(&key.columns)
-    )
-}
-
 /// The statements that make tables like these: parents first, and what closes a cycle in the end.
 pub(super) fn create_statements(tables: &[Table], dialect: Dialect) -> Result<Vec<String>> {
     check_names(tables, Engine::Mysql)?;
@@ -160,7 +150,7 @@ pub(super) fn create_statements(tables: &[Table], dialect: Dialect) -> Result<Ve
         making.tables.iter().map(|table| create_statement(table, dialect)).collect();
     for (name, key) in &making.later {
         let table = tables.iter().find(|table| table.name == *name);
-        let reference = table.map(|table| reference(key, &Carried::of(table, Engine::Mysql)));
+        let reference = table.map(|table| Carried::of(table, Engine::Mysql).reference(key));
         statements.extend(reference.map(|r| format!("ALTER TABLE {} ADD {r}", quoted(name))));
     }
     Ok(statements)
@@ -243,7 +233,7 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
     let declared =
         |column: &Column| columns().find(|(it, _)| it.0 == column).map_or("", |it| it.1).to_owned();
     parts.extend(table.indexes().iter().map(|index| index_clause(table, index, declared)));
-    parts.extend(foreign.iter().map(|key| reference(key, &carried)));
+    parts.extend(foreign.iter().map(|key| carried.reference(key)));
     let collation =
         carried.table_collation().map_or(dialect.exact, |it| collation_for(it, table, dialect));
     let charset = collation.split('_').next().unwrap_or_default();

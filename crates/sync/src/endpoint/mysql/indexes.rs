@@ -1,4 +1,4 @@
-//! Describes and creates indexes that are not unique.
+//! Describes and creates indexes that are not unique, and describes triggers.
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -7,7 +7,7 @@ use super::catalogue;
 use super::declared::{Declared, is_long, quoted};
 use super::session::MysqlSession;
 use crate::endpoint::ddl::OWN_DDL;
-use crate::endpoint::table::{Index, IndexColumn, TableDetails};
+use crate::endpoint::table::{Index, IndexColumn, TableDetails, Trigger};
 use crate::endpoint::{Column, Table, Type};
 
 /// The longest index entry has 3072 bytes, and a character up to four.
@@ -20,6 +20,9 @@ const MAX_PREFIX_CHARACTERS: u32 = 255;
 const INDEXES: &str = "SELECT index_name, column_name, collation, sub_part, index_type \
     FROM information_schema.statistics WHERE table_schema = DATABASE() AND table_name = ? AND non_unique = 1 \
     ORDER BY index_name, seq_in_index";
+
+const TRIGGERS: &str = "SELECT trigger_name, concat(action_timing, ' ', event_manipulation) \
+    FROM information_schema.triggers WHERE event_object_schema = DATABASE() AND event_object_table = ? ORDER BY 1";
 
 /// The table's indexes. Each comes with the reason why it is not plain, if there is one.
 fn indexes(session: &mut MysqlSession, table: &str) -> Result<Vec<(Index, Option<String>)>> {
@@ -51,6 +54,10 @@ pub(super) fn details(session: &mut MysqlSession, table: &str) -> Result<TableDe
             Some(kind) => details.unsupported.push(format!("the {kind} index {}", index.name)),
             None => details.indexes.push(index),
         }
+    }
+    for line in session.texts(TRIGGERS, &[table])? {
+        let [name, events] = [0, 1].map(|at| line[at].clone().unwrap_or_default());
+        details.triggers.push(Trigger { name, events, disable: None, on_update: Vec::new() });
     }
     Ok(details)
 }

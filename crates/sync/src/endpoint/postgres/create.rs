@@ -20,8 +20,8 @@ use crate::endpoint::ddl::{
     label_statements, own_type, refused_table, table_name, type_statements,
 };
 use crate::endpoint::order::making;
-use crate::endpoint::table::{Fidelity, list};
-use crate::endpoint::{Column, Engine, ForeignKey, Table, Type};
+use crate::endpoint::table::Fidelity;
+use crate::endpoint::{Column, Engine, Table, Type};
 
 /// PostgreSQL's own limit of `varchar(n)`.
 const LONGEST_VARCHAR: u32 = 10_485_760;
@@ -136,20 +136,6 @@ fn schema_statement(schema: &str) -> String {
     format!("DO {}", quote(&body))
 }
 
-fn reference(key: &ForeignKey, carried: &Carried<'_>) -> String {
-    let parents = match key.parent_columns.is_empty() {
-        true => String::new(),
-        false => format!(" ({})", list(&key.parent_columns)),
-    };
-    let (columns, parent) = (list(&key.columns), table_name(&key.parent, Engine::Postgres));
-    let actions = carried.actions(key);
-    let naming = carried.reference_naming(key);
-    let timing = if carried.is_deferred(key) { " INITIALLY DEFERRED" } else { "" };
-    format!(
-        "{naming}FOREIGN KEY ({columns}) REFERENCES {parent}{parents}{actions} DEFERRABLE{timing}"
-    )
-}
-
 /// What a table needs before it can be created.
 fn schemas_and_types(table: &Table) -> Vec<String> {
     let (of_types, types): (Vec<Option<&str>>, Vec<String>) = type_statements(table).unzip();
@@ -174,7 +160,7 @@ pub(super) fn create_statements(tables: &[Table]) -> Result<Vec<(String, String)
         let references = later.map(|(_, key)| {
             format!(
                 "ALTER TABLE {name} ADD {}",
-                reference(key, &Carried::of(table, Engine::Postgres))
+                Carried::of(table, Engine::Postgres).reference(key)
             )
         });
         let indexes = table.indexes().iter().map(|it| it.statement(&table.name, Engine::Postgres));
@@ -262,7 +248,7 @@ fn table_statements(table: &Table) -> Vec<String> {
     let (constraints, unique_indexes) = carried.constraints();
     parts.extend(constraints);
     let foreign = table.foreign_keys.iter().filter(|key| carried.has_all(&key.columns));
-    let references = foreign.map(|key| reference(key, &carried));
+    let references = foreign.map(|key| carried.reference(key));
     let mut changes = Vec::new();
     for (column, of_it) in carried.columns() {
         let (name, declared) = (quoted(&column.name), type_of(column, of_it, own(column)));

@@ -7,12 +7,10 @@ use syncline_base::error::Result;
 use super::catalogue_sql::qualified;
 use super::describe::unless_dropped;
 use super::session::SyncSession;
-use crate::endpoint::table::{
-    Index, IndexColumn, RowSecurity, TableDetails, Trigger, TypeDefinition, UserType,
-};
+use crate::endpoint::table::{Index, IndexColumn, TableDetails, Trigger, TypeDefinition, UserType};
 
 /// Each query returns a table's OID and the description of one feature.
-const UNSUPPORTED: [&str; 19] = [
+const UNSUPPORTED: [&str; 17] = [
     "SELECT inhrelid, 'INHERITS (' || inhparent::regclass || ')' FROM pg_inherits",
     "SELECT partrelid, 'PARTITION BY ' || pg_get_partkeydef(partrelid) FROM pg_partitioned_table",
     "SELECT pg_partition_root(indrelid)::oid, 'the partition-level index ' || c.relname FROM pg_index \
@@ -23,17 +21,14 @@ const UNSUPPORTED: [&str; 19] = [
     "SELECT attrelid, pg_get_constraintdef(c.oid) || ' of the domain of ' || attname FROM pg_constraint c \
         JOIN pg_attribute ON atttypid = contypid AND NOT attisdropped WHERE contypid <> 0 AND NOT convalidated",
     "SELECT conrelid, 'DEFERRABLE of ' || conname FROM pg_constraint WHERE contype IN ('p', 'u') AND condeferrable",
-    // These two catalogue columns exist from PostgreSQL 15 on.
+    // This catalogue column exists from PostgreSQL 15 on.
     "SELECT indrelid, 'NULLS NOT DISTINCT of ' || indexrelid::regclass FROM pg_index i \
         WHERE to_jsonb(i) ->> 'indnullsnotdistinct' = 'true'",
-    "SELECT conrelid, 'the column list in ON DELETE of ' || conname FROM pg_constraint c \
-        WHERE contype = 'f' AND to_jsonb(c) ->> 'confdelsetcols' IS NOT NULL",
     "SELECT indrelid, 'INCLUDE or DESC of ' || indexrelid::regclass FROM pg_index WHERE indisunique AND indpred IS NULL \
         AND indexprs IS NULL AND (indnatts > indnkeyatts OR NOT indoption::int2[] <@ '{0}')",
     "SELECT conrelid, 'NO INHERIT of ' || conname FROM pg_constraint WHERE contype = 'c' AND connoinherit",
     "SELECT refobjid, 'the descending order of the sequence ' || seqrelid::regclass FROM pg_sequence \
         JOIN pg_depend ON objid = seqrelid AND classid = 'pg_class'::regclass AND deptype IN ('a', 'i') WHERE seqincrement < 0",
-    "SELECT oid, 'row-level security' FROM pg_class WHERE relrowsecurity",
     "SELECT oid, 'UNLOGGED' FROM pg_class WHERE relpersistence = 'u'",
     "SELECT ev_class, 'the rule ' || rulename FROM pg_rewrite",
     "SELECT attrelid, 'GENERATED ALWAYS of ' || attname FROM pg_attribute WHERE attidentity = 'a' AND NOT attisdropped",
@@ -51,7 +46,7 @@ const UNSUPPORTED: [&str; 19] = [
     "SELECT objoid, 'COMMENT' FROM pg_description WHERE classoid = 'pg_class'::regclass",
 ];
 
-/// The details of the tables in this comma-separated list of OIDs. A table without any has no entry.
+/// The details of the tables in this comma-separated list of OIDs.
 pub(super) fn details(session: &mut SyncSession, oids: &str) -> Result<HashMap<u32, TableDetails>> {
     let mut tables: HashMap<u32, TableDetails> = HashMap::new();
     let features = UNSUPPORTED.join(" UNION ALL ");
@@ -84,19 +79,24 @@ pub(super) fn details(session: &mut SyncSession, oids: &str) -> Result<HashMap<u
         details.indexes.push(Index { name: row.get(1), columns: columns.collect() });
     }
     for row in session.rows(&triggers(oids))? {
-        let trigger = Trigger { name: row.get(1), disable: row.get(2), on_update: row.get(3) };
+        let trigger = Trigger {
+            name: row.get(1),
+            disable: row.get(2),
+            on_update: row.get(3),
+            events: row.get(4),
+        };
         tables.entry(row.get(0)).or_default().triggers.push(trigger);
     }
     for row in session.rows(&policies(oids))? {
         let security = &mut tables.entry(row.get(0)).or_default().row_security;
-        let security =
-            security.get_or_insert(RowSecurity { is_forced: row.get(1), policies: Vec::new() });
-        security.policies.extend(row.get::<_, Option<String>>(2).zip(row.get(3)));
+        let security = security.get_or_insert_default();
+        (security.is_enabled, security.exempt_owner) = (row.get(1), row.get(2));
+        security.policies.extend(row.get::<_, Option<String>>(3).zip(row.get(4)));
     }
     Ok(tables)
 }
 
-/// A partition's triggers count for its table. In `tgtype`, the bits 4, 8 and 16 are INSERT, DELETE and UPDATE.
+/// A partition's triggers count for its table. In `tgtype`, the bits 1, 2, 4, 8 and 16 are ROW, BEFORE, INSERT, DELETE and UPDATE.
 ///
 /// A trigger only maintains a full-text index if it is PostgreSQL's own for that, or if it runs no statement that writes,
 /// and assigns only to columns of the type `tsvector`.
@@ -108,32 +108,37 @@ fn triggers(oids: &str) -> String {
                     CASE current_setting('session_replication_role') WHEN 'replica' THEN 'R' ELSE 'O' END)
                 THEN format('ALTER TABLE %s DISABLE TRIGGER %I', {table}, tgname) END,
             ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = tgrelid AND attnum > 0
-                AND tgtype & 16 <> 0 AND tgenabled IN ('O', 'A')
-                AND (lower(attname) = ANY (regexp_split_to_array(lower(words), '\W+')) OR strpos(words, '"' || attname || '"') > 0))
+                AND tgtype & 19 = 19 AND tgenabled IN ('O', 'A') AND (attnum = ANY (assigned_columns)
+                    OR position(nul || convert_to(attname, getdatabaseencoding()) || nul IN nul || tgargs) > 0)),
+            tgtype::text
         FROM pg_trigger t JOIN pg_proc p ON p.oid = tgfoid,
         LATERAL (SELECT coalesce(pg_partition_root(tgrelid)::oid, tgrelid) AS root,
-            prosrc || ' ' || replace(encode(tgargs, 'escape'), '\000', ' ') AS words,
+            decode('00', 'hex') AS nul,
             regexp_replace(prosrc, $$'[^']*'|--[^\n]*|/\*([^*]|\*[^/])*\*/$$, '', 'g') AS code) source,
         LATERAL (SELECT proname ~ '^tsvector_update_trigger' OR coalesce(bool_and(coalesce(atttypid = 'tsvector'::regtype, false)), false)
-                AND code !~* '\m(insert|update|delete|merge|truncate|execute|perform|call|into)\M' AS is_full_text
-            FROM regexp_matches(code, '(?:;|\m(?:begin|then|else|loop))\s*new\."?(\w+)"?\s*:?=', 'gi') assigned
-            LEFT JOIN pg_attribute ON attrelid = tgrelid AND lower(attname) = lower(assigned[1])) kind
+                AND code !~* '\m(insert|update|delete|merge|truncate|execute|perform|call|into)\M' AS is_full_text,
+                array_agg(attnum) AS assigned_columns
+            FROM regexp_matches(code,
+                '(?:;|\m(?:begin|then|else|loop))\s*new\.("[^"]+"|\w+)\s*:?=|\minto\s+new\.("[^"]+"|\w+)', 'gi') assigned
+            LEFT JOIN pg_attribute ON attrelid = tgrelid
+                AND lower(attname) = lower(btrim(coalesce(assigned[1], assigned[2]), '"'))) kind
         WHERE root IN ({oids}) AND NOT tgisinternal AND (root = tgrelid OR NOT EXISTS
             (SELECT FROM pg_trigger own WHERE own.tgrelid = root AND own.tgname = t.tgname))
         ORDER BY 1, 2, 3"#
     )
 }
 
-/// A table with row-level security and no policy has one row, without a policy's name.
+/// A table without a policy has one row, without a policy's name.
 fn policies(oids: &str) -> String {
     format!(
-        "SELECT c.oid, c.relforcerowsecurity, policyname::text, \
+        "SELECT c.oid, c.relrowsecurity, \
+            CASE WHEN NOT c.relforcerowsecurity THEN pg_get_userbyid(c.relowner)::text END, policyname::text, \
             concat('AS ', permissive, ' FOR ', cmd, ' TO ', \
                 (SELECT string_agg(quote_ident(it), ', ' ORDER BY it) FROM unnest(roles) it), \
                 ' USING (' || qual || ')', ' WITH CHECK (' || with_check || ')') \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          LEFT JOIN pg_policies ON schemaname = n.nspname AND tablename = c.relname \
-         WHERE c.oid IN ({oids}) AND c.relrowsecurity ORDER BY 1, 3"
+         WHERE c.oid IN ({oids}) ORDER BY 1, 4"
     )
 }
 

@@ -167,18 +167,7 @@ fn described(table: &Table) -> String {
     parts.extend(unique.iter().map(|key| format!("UNIQUE ({})", list(key))));
     parts.extend(carried.checks.iter().map(|check| format!("CHECK ({check})")));
     let foreign = table.foreign_keys.iter().filter(|key| carried.has_all(&key.columns));
-    parts.extend(foreign.map(|key| {
-        let parents = match key.parent_columns.is_empty() {
-            true => String::new(),
-            false => format!(" ({})", list(&key.parent_columns)),
-        };
-        let (columns, actions) = (list(&key.columns), carried.actions(key));
-        let timing = if carried.is_deferred(key) { " DEFERRABLE INITIALLY DEFERRED" } else { "" };
-        format!(
-            "FOREIGN KEY ({columns}) REFERENCES {}{parents}{actions}{timing}",
-            quoted(&key.parent)
-        )
-    }));
+    parts.extend(foreign.map(|key| carried.reference(key)));
     format!("CREATE TABLE {} (\n  {}\n)", quoted(&table.name), parts.join(",\n  "))
 }
 

@@ -38,10 +38,17 @@ pub(super) fn details(connection: &Connection, table: &str) -> Result<TableDetai
     }
     for (name, sql) in rows::<(LossySql, LossySql)>(connection, TRIGGERS, &[table])? {
         let tokens = tokenize(&sql.sql, Engine::Sqlite).unwrap_or_default();
-        let is_on_update = tokens.iter().take_while(|it| !it.is("ON")).any(|it| it.is("UPDATE"));
-        let assigned = tokens.windows(2).filter(|it| is_on_update && it[1] == DdlToken::Sign("="));
-        let on_update = assigned.filter_map(|it| it[0].name()).map(String::from).collect();
-        details.triggers.push(Trigger { name: name.sql, disable: None, on_update });
+        let head = || tokens.iter().take_while(|it| !it.is("ON"));
+        let mut events = vec!["AFTER", "INSERT", "UPDATE", "DELETE"];
+        events.retain(|word| head().any(|it| it.is(word)));
+        let is_on_update = events.contains(&"UPDATE");
+        let is_assignment = |it: &&[DdlToken]| {
+            (it[0].is("SET") || it[0] == DdlToken::Sign(",")) && it[2] == DdlToken::Sign("=")
+        };
+        let assigned = tokens.windows(3).filter(|it| is_on_update && is_assignment(it));
+        let on_update = assigned.filter_map(|it| it[1].name()).map(String::from).collect();
+        let events = events.join(" ");
+        details.triggers.push(Trigger { name: name.sql, events, disable: None, on_update });
     }
     Ok(details)
 }
