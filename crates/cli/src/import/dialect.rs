@@ -153,7 +153,8 @@ impl Dialect {
     }
 
     /// Picks the delimiter that gives the first records the largest consistent number of fields, or else the longest table
-    /// below a title. If there is none (malformed input, or one column), the header decides.
+    /// below a title. If there is none (malformed input, or one column), the header decides. Names and numbers often
+    /// contain commas, so a comma is the last choice among the consistent delimiters.
     fn delimiter_of(self, sample: &[u8]) -> u8 {
         let score = |dialect: &Dialect, is_loose| {
             let mut records = dialect.trial(sample, is_loose, is_loose);
@@ -166,12 +167,22 @@ impl Dialect {
             let even = (0..TRIED).all(|_| records.next().is_ok());
             (even && fields > 1, fields, even)
         };
-        let best = |dialect: &Dialect| match score(dialect, false).max(score(dialect, true)) {
-            (true, fields, _) => (true, None, fields, true),
-            (false, fields, even) => (false, dialect.outline(sample).size(), fields, even),
+        let best = |dialect: &Dialect| {
+            let loose = score(dialect, true);
+            let is_preferred = loose.0 && dialect.delimiter != b',';
+            match score(dialect, false).max(loose) {
+                (true, fields, _) => (true, is_preferred, None, fields, true),
+                (false, fields, even) => {
+                    (false, false, dialect.outline(sample).size(), fields, even)
+                }
+            }
         };
-        let candidates = DELIMITERS.map(|delimiter| Dialect { delimiter, ..self });
-        candidates.into_iter().max_by_key(best).expect("there are delimiters").delimiter
+        // R's `write.table` puts spaces between quoted names.
+        let header = self.lines(sample).next().unwrap_or_default();
+        let has_spaces = header.starts_with(b"\"") && header.windows(3).any(|it| it == b"\" \"");
+        let candidates = has_spaces.then_some(b' ').into_iter().chain(DELIMITERS);
+        let candidates = candidates.map(|delimiter| Dialect { delimiter, ..self });
+        candidates.max_by_key(best).expect("there are delimiters").delimiter
     }
 
     /// Whether blanks precede quotes or follow every delimiter.
@@ -284,6 +295,11 @@ mod tests {
             ("a\tb, c\n1\t2\n", b'\t'),
             ("a;b\n1,5;\"x\";\n2,5;y;\n", b';'),
             ("\"a\", \"b\"\n1, \"x, y; z\"\n", b','),
+            ("Name;Preis, EUR\nA;1,50\nB;2,25\n", b';'),
+            ("Name, full\tAge\nDoe, J\t5\n", b'\t'),
+            ("a,b;\n1,2;\n", b','),
+            ("\"a\" \"b\"\n\"1\" 5 \"x\"\n", b' '),
+            ("\"a\",\" \"\n1,2\n", b','),
             ("a|b\n", b'|'),
             ("name\nSmith\nDoe, John\n", b';'),
             ("name\nSmith\n\nDoe\n", b','),
