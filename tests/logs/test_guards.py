@@ -187,3 +187,62 @@ def test_the_counters_of_a_copy_follow_without_a_cut_over(scene, mode):
 def test_a_plain_sync_refuses_a_b_that_is_a_under_another_name(scene):
     a = shop(scene, "postgres")
     assert "SAME_ENDPOINT" in scene.run("sync", a, a.url.replace("127.0.0.1", "localhost"), code=2).stderr
+
+
+def step_site(scene, a, b, *flags):
+    return scene.step(a, b, *SITE, *flags, slice_rows=50, check=False)
+
+
+def test_rows_that_b_does_not_have_yet_do_not_end_a_stop(scene):
+    a, b = scene.database("postgres", table("invoices", 2000), table("orders", 400)), scene.database("sqlite")
+    scene.run("sync", a, b, *SITE)
+    a.sql("DELETE FROM orders WHERE id > 100")
+    sync = step_site(scene, a, b).settle()
+    a.sql("INSERT INTO orders SELECT i, 1, 7 FROM generate_series(1001, 2000) i")
+    sync.restart().settle()
+    sync.settle()
+    assert count(b, "orders") == 1400
+
+
+def test_a_stop_of_all_tables_outlasts_the_comparisons_that_have_found_it(scene):
+    a, b = scene.database("postgres", table("small", 100), table("large", 1000)), scene.database("sqlite")
+    scene.run("sync", a, b, *SITE)
+    a.sql("DELETE FROM small WHERE id > 55; DELETE FROM large WHERE id > 810")
+    sync = step_site(scene, a, b).settle()
+    a.sql("UPDATE large SET price = 0 WHERE id = 1")
+    for _ in range(30):
+        sync.round()
+    assert (count(b, "small"), count(b, "large WHERE price = 25")) == (100, 1000)
+
+
+@each(*CONTINUOUS)
+def test_later_factory_prices_wait_too_with_or_without_a_key(scene, mode):
+    keyless = "CREATE TABLE taxes AS SELECT i, 25 AS price FROM generate_series(1, 50) i"
+    a, b, sync = loaded_site(scene, mode, table("orders", 400), table("products", 50), keyless)
+    sync.stop()
+    a.sql("DELETE FROM orders; UPDATE taxes SET price = 0")
+    start_site(scene, a, b, mode)
+    wait_question(scene, b, orders=(400, 0), taxes=(50, 0))
+    a.sql("UPDATE products SET price = 0")
+    wait_question(scene, b, orders=(400, 0), taxes=(50, 0), products=(0, 50))
+    assert (count(b, "products WHERE price = 25"), count(b, "taxes WHERE price = 25")) == (50, 50)
+
+
+def test_reused_keys_do_not_overwrite_the_rows_whose_deletes_wait(scene):
+    a, b, _ = loaded_site(scene, "--follow", table("orders", 400))
+    a.sql("DELETE FROM orders")
+    wait_question(scene, b, orders=(400, 0))
+    a.sql("INSERT INTO orders VALUES (1, 1, 7)")
+    wait_question(scene, b, orders=(399, 1))
+    assert count(b, "orders WHERE price = 25") == 400
+
+
+def test_a_swap_is_refused_under_another_address_and_from_a_centre(scene):
+    original, copy, centre = shop(scene, "postgres"), scene.database("sqlite"), scene.database("sqlite")
+    scene.run("sync", original, copy, "--create")
+    alias = original.url.replace("127.0.0.1", "localhost")
+    assert "SYNC_REVERSED" in scene.run("sync", copy, alias, code=2).stderr
+    site = shop(scene, "sqlite")
+    scene.run("sync", site, centre, *SITE)
+    assert "SYNC_REVERSED" in scene.run("sync", centre, site, "--create", code=2).stderr
+    assert site.tables() == ["orders"]

@@ -9,8 +9,8 @@
 //! | delete over 100 rows of a table, and leave less than half of its smallest size of the week | that table's deletes |
 //! | update over a fifth of a table, while deletes wait or A lacks a table | that table's updates |
 //!
-//! Once a table's deletes wait, its new rows do not count, and its updates count like deletes. New rows in A that reuse
-//! the missing keys would otherwise end the stop.
+//! Once a table's deletes wait, its new rows do not count, and its updates count like deletes. If A reuses the missing
+//! keys, the updates wait too. New rows would otherwise end the stop, or overwrite the very rows that it keeps.
 
 use syncline_base::max_delete::MaxDelete;
 
@@ -87,6 +87,8 @@ pub(crate) struct Case<'s> {
     pub rows_left: u64,
     pub deletes: u64,
     pub updates: u64,
+    /// Without a key, an update is a delete and an insert.
+    pub is_keyless: bool,
     /// The deletes that a person has approved for this comparison.
     pub approved: Option<u64>,
 }
@@ -97,8 +99,19 @@ impl Case<'_> {
         self.size.stopped.map_or(self.rows, |stopped| stopped.rows)
     }
 
+    /// Rows that come and go during a stop add to the deletes, but no more than the old rows can be lost.
     pub fn lost_rows(&self) -> u64 {
-        self.deletes + if self.size.stopped.is_some() { self.updates } else { 0 }
+        self.size.stopped.map_or(self.deletes, |it| it.rows.min(self.deletes + self.updates))
+    }
+
+    fn is_overwritten(&self) -> bool {
+        let reuses_keys = self.size.stopped.is_some_and(|it| self.deletes < it.deletes);
+        match self.is_keyless {
+            true => self.rows_left > 0 && A_FIFTH.exceeded_by(self.deletes, self.rows_left),
+            false => {
+                A_FIFTH.exceeded_by(self.updates, self.rows) || reuses_keys && self.updates > 0
+            }
+        }
     }
 
     fn exceeded_limit(&self) -> Option<MaxDelete> {
@@ -136,6 +149,13 @@ pub(crate) enum Stop {
     Overwrites,
 }
 
+impl Stop {
+    /// Whether all tables wait.
+    pub fn is_total(self) -> bool {
+        matches!(self, Stop::OverLimit(_) | Stop::WrongDatabase)
+    }
+}
+
 /// What the guard knows beyond the tables of the round.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Circumstances {
@@ -158,7 +178,7 @@ pub(crate) struct Verdict {
 impl Verdict {
     /// Whether a stop concerns all tables.
     pub fn is_total(&self) -> bool {
-        self.stops.iter().any(|(_, stop)| matches!(stop, Stop::OverLimit(_) | Stop::WrongDatabase))
+        self.stops.iter().any(|(_, stop)| stop.is_total())
     }
 }
 
@@ -184,7 +204,7 @@ pub(crate) fn judge(cases: &[Case<'_>], circumstances: Circumstances) -> Verdict
     }
     // After a total stop, all updates wait anyway.
     if !verdict.is_total() && (is_suspect || !verdict.stops.is_empty()) {
-        let overwritten = sized().filter(|(_, case)| A_FIFTH.exceeded_by(case.updates, case.rows));
+        let overwritten = sized().filter(|(_, case)| case.is_overwritten());
         verdict.stops.extend(overwritten.map(|(at, _)| (at, Stop::Overwrites)));
     }
     verdict
@@ -225,6 +245,7 @@ mod tests {
             rows_left: rows + inserts - deletes,
             deletes,
             updates,
+            is_keyless: false,
             approved: None,
         };
         tables.iter().enumerate().map(case).collect()
@@ -273,11 +294,21 @@ mod tests {
     #[test]
     fn neither_new_rows_nor_reused_keys_end_a_stop() {
         let mut size = TableSize::default();
-        size.stopped = Some(StoppedSize { rows: 1000, all_rows: Some(1500) });
+        size.stopped = Some(StoppedSize { rows: 1000, deletes: 400, all_rows: Some(1500) });
         for first in [[9000, 400, 0, 0], [1000, 0, 0, 400]] {
             assert_eq!(stops(&[first, [50_000, 0, 0, 0]], &size, 0), [(0, Stop::WrongDatabase)]);
         }
         assert_eq!(stops(&[[1000, 0, 0, 10], [500, 0, 0, 500]], &size, 0), []);
+    }
+
+    #[test]
+    fn a_shrunk_table_keeps_its_rows_and_does_not_stop_the_others() {
+        let mut size = TableSize::default();
+        size.stopped = Some(StoppedSize { rows: 400, deletes: 400, all_rows: None });
+        let reused = stops(&[[400, 399, 0, 1], [10_000, 0, 0, 0]], &size, 0);
+        assert_eq!(reused, [(0, Stop::Shrinks), (0, Stop::Overwrites)]);
+        let busy = stops(&[[9400, 9000, 0, 1], [10_000, 0, 0, 0]], &size, 0);
+        assert_eq!(busy, [(0, Stop::Shrinks)]);
     }
 
     #[test]

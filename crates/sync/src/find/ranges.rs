@@ -141,6 +141,7 @@ fn compare_range(
 ) -> Result<()> {
     let Some(range) = job.scan.range().cloned() else { return Ok(()) };
     if job.scan.is_first_load() {
+        job.count_b(0);
         job.work.add(Found::OnlyInA(Range::ALL, job.pair.a.rows.unwrap_or(0)))?;
     } else {
         let totals = surveyed.map_or_else(|| totals(sides, job.pair, &range), Ok)?;

@@ -18,7 +18,7 @@ use crate::job::permit::Permit;
 use crate::limit::{Case, Circumstances, DeleteLimit, Stop, Verdict, judge};
 use crate::pair::Pair;
 use crate::record::now;
-use crate::record::sizes::{Sizes, StoppedSize, TableSize};
+use crate::record::sizes::{Sizes, StoppedSize};
 
 const UNRECORDED: &str = "the sizes of the tables cannot be recorded in B, so the delete guard knows only the present ones";
 
@@ -63,6 +63,7 @@ impl<'p> Changes<'p> {
             rows_left: self.rows_in_a.unwrap_or(rows.saturating_sub(self.deletes)),
             deletes: self.deletes,
             updates: self.updates,
+            is_keyless: self.pair.plan_b().is_multiset(),
             approved: self.approved,
         }
     }
@@ -101,6 +102,13 @@ pub(crate) fn load(
     Ok(())
 }
 
+/// Records that the guard has let all changes pass beside the paused tables. Those then cause no more suspicion.
+pub(crate) fn accept_paused(writing: &mut WriteContext<'_>) {
+    let guard = &mut writing.memory.guard;
+    guard.unsyncable.clone_from(&guard.paused);
+    guard.is_table_missing = !writing.sources.missing.is_empty();
+}
+
 /// Applies the rules, and counts the rows of B that they need.
 pub(crate) fn verdict(
     b: &mut dyn Endpoint,
@@ -117,7 +125,7 @@ pub(crate) fn verdict(
         let guard = &writing.memory.guard;
         let is_unjudged = |it: &Changes<'_>| it.is_partial && guard.is_stopped(it.pair.name());
         let circumstances = Circumstances {
-            paused_rows: guard.paused.iter().filter_map(|table| guard.rows.get(table)).sum(),
+            paused_rows: guard.paused.iter().map(|table| guard.last_rows(table)).sum(),
             is_suspect: guard.is_table_missing
                 || guard.paused.iter().any(|table| guard.is_stopped(table))
                 || tables.iter().any(is_unjudged),
@@ -125,13 +133,15 @@ pub(crate) fn verdict(
         };
         judge(&Vec::from_iter(tables.iter().map(|it| it.case(writing))), circumstances)
     };
-    // An uncounted table looks empty, which can only make the verdict stricter.
-    if writing.options.unattended_guard && !judged(writing).stops.is_empty() {
-        for Changes { pair, .. } in tables.iter().filter(|it| it.rows_in_b.is_none()) {
-            let rows = &mut writing.memory.guard.rows;
-            if !rows.contains_key(pair.name()) {
-                rows.insert(pair.name().to_owned(), count(b, pair.plan_b())?);
-            }
+    let verdict = judged(writing);
+    if verdict.stops.is_empty() || !writing.options.unattended_guard {
+        return Ok(verdict);
+    }
+    // An uncounted table looks empty, which can only have made that verdict stricter.
+    for Changes { pair, .. } in tables.iter().filter(|it| it.rows_in_b.is_none()) {
+        let rows = &mut writing.memory.guard.rows;
+        if !rows.contains_key(pair.name()) {
+            rows.insert(pair.name().to_owned(), count(b, pair.plan_b())?);
         }
     }
     Ok(judged(writing))
@@ -168,8 +178,7 @@ pub(crate) fn rule(
     let is_confirmed = writing.options.yes || !ruling.approved.is_empty();
     if is_confirmed {
         source_check::accept_missing(b, writing)?;
-        let guard = &mut writing.memory.guard;
-        guard.unsyncable.clone_from(&guard.paused);
+        accept_paused(writing);
     }
     store_stops(b, tables, &verdict, is_confirmed, writing)?;
     Ok(ruling)
@@ -238,7 +247,8 @@ fn store_stops(
         let has_stop = verdict.stops.iter().any(|it| it.0 == at && it.1 != Stop::Overwrites);
         let stopped = if has_stop && writing.options.unattended_guard {
             let all_rows = verdict.is_total().then_some(verdict.all_rows);
-            Some(StoppedSize { rows: case.old_rows(), all_rows })
+            let deletes = case.size.stopped.map_or(0, |it| it.deletes).max(case.deletes);
+            Some(StoppedSize { rows: case.old_rows(), deletes, all_rows })
         } else {
             case.size.stopped.filter(|_| table.is_partial && !is_confirmed)
         };
@@ -276,16 +286,14 @@ pub(crate) fn record_sizes(
             rows = Some(count(b, job.pair.plan_b())?);
         }
         guard.rows.extend(rows.map(|rows| (table.to_owned(), rows)));
-        let size = match (known, rows) {
-            (Some(size), Some(rows)) if growth > 0 => {
-                let mut size = size.clone();
-                size.grow_from(rows.saturating_sub(growth), now());
-                size
-            }
-            (None, _) if is_loaded(job) => TableSize::default(),
-            _ => continue,
+        let mut size = guard.sizes.of(table).clone();
+        let is_news = match known {
+            Some(_) => rows
+                .is_some_and(|it| growth > 0 && size.grow_from(it.saturating_sub(growth), now())),
+            None => is_loaded(job),
         };
-        if known != Some(&size) {
+        if is_news {
+            size.rows = rows.unwrap_or(0);
             entries.push(guard.sizes.set(table, size)?);
         }
     }
@@ -298,7 +306,7 @@ fn refusal(b: &dyn Endpoint, table: &Changes<'_>, stop: Stop, writing: &WriteCon
     let at_least = if table.is_partial { "at least " } else { "" };
     let share = |part, rows| format!("{at_least}{part} of {rows} rows of {}", table.pair.name());
     let lost = share(case.lost_rows(), case.old_rows());
-    let lost = match case.lost_rows() == case.deletes {
+    let lost = match case.lost_rows() <= case.deletes {
         true => format!("{lost} would be deleted"),
         false => format!("{LOST} {lost} would be deleted or overwritten"),
     };
@@ -310,7 +318,10 @@ fn refusal(b: &dyn Endpoint, table: &Changes<'_>, stop: Stop, writing: &WriteCon
         Stop::WrongDatabase => format!("{lost}, and B would lose over a fifth of all its rows"),
         Stop::Shrinks => format!("{lost}, which leaves less than half of the table"),
         Stop::Overwrites => {
-            format!("{LOST} {} would be overwritten", share(case.updates, case.rows))
+            format!(
+                "{LOST} {} would be overwritten",
+                share(if case.is_keyless { case.deletes } else { case.updates }, case.rows)
+            )
         }
     };
     let effect = match stop {
@@ -332,7 +343,13 @@ fn refusal(b: &dyn Endpoint, table: &Changes<'_>, stop: Stop, writing: &WriteCon
         }
         None => "pass --yes or a larger --max-delete".to_owned(),
     };
+    let is_unlimited = case.limit == DeleteLimit::BySize && stop != Stop::Overwrites;
+    let if_usual = if is_unlimited {
+        "; if they are usual for this table, give the sync --max-delete TABLE=100%"
+    } else {
+        ""
+    };
     Error::diverged(codes::TOO_MANY_DELETES, format!("{what}; {effect}")).hint(format!(
-        "check with `syncline diff` or --dry-run; if the deletions are intended, {remedy}"
+        "check with `syncline diff` or --dry-run; if the deletions are intended, {remedy}{if_usual}"
     ))
 }

@@ -4,37 +4,49 @@
 //! other, and A cannot be written. So a confirmation stores a *turn* in B that is above the one in A, and the direction
 //! with the higher turn may run.
 //!
-//! Left out: a first sync that used another address or another state file, or whose state A's user may not read.
+//! Left out: a first sync that used another state file, or another address before a restart of its source, or whose state
+//! A's user may not read.
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 
 use crate::endpoint::{Endpoint, Plan};
+use crate::memory::SyncMemory;
 use crate::options::SyncOptions;
 use crate::record::keep::{StateStore, parse};
 use crate::record::sources::{Source, Sources};
 use crate::sides::Sides;
 
 /// Fails if one of the selected tables of A is a copy of B's, and has not been cut over to.
-pub(crate) fn refuse(sides: &mut Sides<'_>, options: &SyncOptions) -> Result<()> {
+pub(crate) fn refuse(
+    sides: &mut Sides<'_>,
+    options: &SyncOptions,
+    memory: &mut SyncMemory,
+) -> Result<()> {
+    if sides.b.site().is_none() {
+        memory.identities = sides.a.identities()?;
+    }
     let file = options.state_file.as_deref();
     let opposite = StateStore::open((sides.b.address(), sides.a.address()), file, true)?;
-    let mut of_a = Sources::of(Source::of(sides.b.address()));
-    match of_a.read(sides.a, &opposite) {
+    let mut of_a = Sources::new(Source::of(sides.b.address()), &[]);
+    match of_a.read(sides.a, &opposite).and_then(|()| of_a.read_sites(sides.a)) {
         Err(error) if error.kind() == Kind::Forbidden => return Ok(()),
         read => read?,
     }
-    let copied = Vec::from_iter(of_a.tables_from_same_address());
+    if !of_a.entries.is_empty() {
+        of_a.identities = sides.b.identities()?;
+    }
+    let copied = Vec::from_iter(of_a.synced_tables());
     if copied.is_empty() || opposite.is_finished(sides.a)? {
         return Ok(());
     }
     let (found, mismatches) = options.selection.pair_leniently(sides.a, sides.b)?;
     let mut store = StateStore::for_sync(sides, options)?;
-    let mut of_b = Sources::for_sync(sides);
+    let mut of_b = Sources::for_sync(sides, &memory.identities);
     of_b.read(sides.b, &store)?;
     let opposite_turn = turn(&opposite, sides.a)?;
     let has_turn = turn(&store, sides.b)? >= opposite_turn;
-    let established = Vec::from_iter(of_b.tables_from_same_address().filter(|_| has_turn));
+    let established = Vec::from_iter(of_b.synced_tables().filter(|_| has_turn));
 
     // Only rows that B has can be lost. A table without a pair counts as having some.
     let is_swapped = |a: &str, b: &str| copied.contains(&a) && !established.contains(&b);

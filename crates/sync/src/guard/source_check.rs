@@ -25,7 +25,7 @@ pub(crate) fn load(
     only_b: &[Table],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    let mut sources = Sources::for_sync(sides);
+    let mut sources = Sources::for_sync(sides, &writing.memory.identities);
     sources.read(sides.b, &writing.keep)?;
     if !jobs.is_empty() {
         sources.find_missing(only_b);
@@ -84,7 +84,6 @@ pub(crate) fn record(
 
 /// Records that a person has confirmed the changes, although A lacks some tables.
 pub(crate) fn accept_missing(b: &mut dyn Endpoint, writing: &mut WriteContext<'_>) -> Result<()> {
-    writing.memory.guard.is_table_missing = false;
     let mut entries = Vec::new();
     for entry in std::mem::take(&mut writing.sources.missing) {
         b.end()?;

@@ -25,7 +25,7 @@ pub(crate) fn refuse_replacement(tables: &[Changes<'_>], writing: &WriteContext<
     let Case { rows, deletes, updates, .. } = cases[at];
     let what = format!(
         "B has the rows of another source, {}, and {} of {rows} rows of {} would be deleted or overwritten; \
-         nothing was written",
+         no row was written",
         source(&tables[at]).expect("only such tables have changes"),
         deletes + updates,
         tables[at].pair.name()

@@ -24,7 +24,7 @@ use crate::contention::is_contention;
 use crate::endpoint::watch::{Begun, Cause, CheckpointUpdate, Watch};
 use crate::endpoint::{Applied, Endpoint};
 use crate::event::{Event, Events};
-use crate::guard::deletes::Ruling;
+use crate::guard::deletes::{self, Ruling};
 use crate::guard::pause::{Pauses, is_rejected_statement};
 use crate::job::permit::Permit;
 use crate::memory::SyncMemory;
@@ -133,6 +133,8 @@ pub struct Follower {
     requests: Requests,
     /// What the delete guard has allowed in the last round.
     pub(super) ruling: Ruling,
+    /// Whether the next closing round looks for the rows whose deletes wait.
+    is_recount_due: bool,
     /// Why the next round must compare every table.
     request_for_all: Option<Cause>,
     pub(super) failures: TableFailures,
@@ -178,6 +180,7 @@ impl Follower {
             states: TableStates::default(),
             requests: Requests::default(),
             ruling: Ruling::default(),
+            is_recount_due: false,
             failures: TableFailures::default(),
             schedule: RoundSchedule::new(),
             slicer: Slicer::default(),
@@ -370,7 +373,7 @@ impl Follower {
         if input.fetched.tables.values().any(|table| table.slice.is_some()) {
             self.in_target(|saved, b| saved.store.ensure_unfinished(b))?;
         }
-        self.count_surplus(&input, is_closing, &mut writing.memory.guard)?;
+        self.count_surplus(&input, &mut writing.memory.guard)?;
         let (mut output, ahead) = self.write(&tables, &mut input, update, writing)?;
         self.watch.confirm()?;
         self.history.has_synced = true;
@@ -397,7 +400,8 @@ impl Follower {
     /// Does what is due before the snapshot.
     fn prepare(&mut self, writing: &mut WriteContext<'_>) -> Result<()> {
         if matches!(self.stage, Stage::Unstarted) {
-            let mut saved = SavedState::open(&mut self.sides(), writing.options)?;
+            let mut saved =
+                SavedState::open(&mut self.sides(), writing.options, &mut writing.memory)?;
             if let Some(slot) = self.watch.named_slot()? {
                 saved.claim_slot(&mut *self.b, &slot, self.history.slot.is_some())?;
                 self.claimed_slot =
@@ -411,6 +415,7 @@ impl Follower {
         }
         let is_review = self.schedule.take_review();
         if is_review {
+            self.is_recount_due = true;
             self.stage.describe_again();
         }
         let is_described = matches!(self.stage, Stage::Described(..));
@@ -609,7 +614,8 @@ impl Follower {
 
     fn resume_postponed(&mut self) {
         for (at, state) in self.states.all().iter().enumerate() {
-            let is_due = state.postponed_deletes + state.postponed_updates > 0
+            let is_due = (state.postponed_deletes + state.postponed_updates > 0
+                || !state.guarded.is_zero())
                 && state.comparison.is_none()
                 && state.refusal.is_none();
             if is_due && self.tables.rules[at].may_delete && self.ruling.permit(at) == Permit::All {
@@ -624,6 +630,15 @@ impl Follower {
         self.resume_postponed();
         if self.states.is_comparing() {
             return Ok(false);
+        }
+        // A comparison that has just ended gets no successor before the next review.
+        if std::mem::take(&mut self.is_recount_due) {
+            for at in self.possibly_repaired()? {
+                self.requests.add(tables.pairs[at].name(), Cause::Resumed);
+            }
+        }
+        if self.ruling.stops.is_empty() {
+            deletes::accept_paused(writing);
         }
         self.in_use = Side::B;
         let closing = Closing {

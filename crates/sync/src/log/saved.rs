@@ -21,6 +21,7 @@ use crate::endpoint::watch::{Cause, Checkpoint, NamedSlot};
 use crate::endpoint::{Endpoint, Plan};
 use crate::guard::reversed;
 use crate::job::context::WriteContext;
+use crate::memory::SyncMemory;
 use crate::options::SyncOptions;
 use crate::pair::{Pair, Selection};
 use crate::record::keep::as_text;
@@ -38,11 +39,15 @@ pub(super) struct SavedState {
 }
 
 impl SavedState {
-    pub fn open(sides: &mut Sides<'_>, options: &SyncOptions) -> Result<SavedState> {
+    pub fn open(
+        sides: &mut Sides<'_>,
+        options: &SyncOptions,
+        memory: &mut SyncMemory,
+    ) -> Result<SavedState> {
         let mut store = StateStore::for_sync(sides, options)?;
         store.preload(sides.b)?;
         store.ensure_loaded_unfinished(sides.b)?;
-        reversed::refuse(sides, options)?;
+        reversed::refuse(sides, options, memory)?;
         let Selection { tables, exclude, filters, columns, .. } = &options.selection;
         let selection = xxh3_64(as_text(&(tables, exclude, filters, columns))?.as_bytes());
         let folder = format!("{}{:08x}/", store.log_prefix(), selection as u32);

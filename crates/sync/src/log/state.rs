@@ -27,6 +27,9 @@ pub(super) struct TableState {
     pub postponed_deletes: u64,
     /// The same for updates, which wait for an unattended guard.
     pub postponed_updates: u64,
+    /// What the guard has found in the postponed changes. Only a whole comparison lowers these sums.
+    #[serde(skip_serializing_if = "Sums::is_zero")]
+    pub guarded: Sums,
     /// Some keys of written rows that `--where` hides in B.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hidden_writes: Vec<Key>,
@@ -35,6 +38,18 @@ pub(super) struct TableState {
     pub refusal: Option<Finding>,
     /// The hashes of A's plain indexes, once `--create` has seen them.
     pub indexes: Option<Vec<u32>>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Sums {
+    pub deletes: u64,
+    pub updates: u64,
+}
+
+impl Sums {
+    pub fn is_zero(&self) -> bool {
+        *self == Sums::default()
+    }
 }
 
 /// The saved state has names of its own for the fields of a finding, and every release must find them.
@@ -155,6 +170,11 @@ impl TableState {
         }
         let pass = std::mem::take(&mut self.pass);
         self.rows = pass.rows;
+        if self.postponed_deletes + self.postponed_updates > 0 {
+            // An approval that came during this pass also covers what the pass had postponed by then.
+            self.pass.approved_deletes = pass.approved_deletes;
+            self.pass.is_approved = pass.is_approved;
+        }
         self.compared_at = Some(now);
         self.comparison = self.comparison.and_then(|it| it.next).map(Comparison::new);
     }
@@ -190,6 +210,8 @@ pub(super) struct TableStates {
     states: Vec<TableState>,
     /// The tables that have a comparison or a refusal.
     unfinished: BTreeSet<usize>,
+    /// The tables that have [`TableState::guarded`] sums.
+    pub guarded: BTreeSet<usize>,
     /// The tables whose state may differ from the saved one.
     pub unsaved: BTreeSet<usize>,
     /// Only tables with held rows have an entry.
@@ -206,6 +228,11 @@ impl TableStates {
         let state = &mut self.states[at];
         change(state);
         self.unsaved.insert(at);
+        if state.guarded.is_zero() {
+            self.guarded.remove(&at);
+        } else {
+            self.guarded.insert(at);
+        }
         if state.comparison.is_some() || state.refusal.is_some() {
             self.unfinished.insert(at);
         } else {
@@ -226,9 +253,9 @@ impl TableStates {
         self.unfinished().any(|(_, state)| state.refusal.is_none())
     }
 
-    /// Whether the delete guard has refused a slice.
+    /// Whether any changes wait for the delete guard.
     pub fn is_guarded(&self) -> bool {
-        self.unfinished().any(|(_, state)| state.has_too_many_deletes())
+        !self.guarded.is_empty() || self.unfinished().any(|(_, state)| state.has_too_many_deletes())
     }
 
     pub fn held_keys(&self, at: usize) -> impl Iterator<Item = &Key> {

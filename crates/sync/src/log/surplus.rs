@@ -1,5 +1,4 @@
-//! Counts all rows for an unattended delete guard when the comparisons begin. The first slices of a wrong database would
-//! otherwise overwrite rows before a later table shows the deletes.
+//! Counts the rows of both sides for an unattended delete guard.
 
 use syncline_base::error::Result;
 
@@ -11,11 +10,11 @@ use crate::memory::guard::GuardMemory;
 use crate::sides::Side;
 
 impl Follower {
-    /// Counts the rows of the tables whose comparison begins, and of stopped tables when they are tried again.
+    /// Counts the tables whose comparison begins or is tried again, and those whose walk has met a delete. The first
+    /// slices of a wrong database would otherwise overwrite rows before a later one shows the deletes.
     pub(super) fn count_surplus(
         &mut self,
         input: &RoundInput<'_>,
-        is_closing: bool,
         guard: &mut GuardMemory,
     ) -> Result<()> {
         if !self.options.unattended_guard || self.options.yes {
@@ -24,33 +23,53 @@ impl Follower {
         let tables = self.tables.clone();
         let begun = input.begun.iter().map(|(table, _)| tables.by_name[table]);
         let sliced = input.fetched.tables.iter().filter(|(_, table)| table.slice.is_some());
-        let retried =
-            sliced.map(|(at, _)| *at).filter(|at| self.states[*at].has_too_many_deletes());
-        let shrunk = guard.stopped().filter_map(|table| tables.by_name.get(table).copied());
-        let shrunk = shrunk.filter(|at| {
+        let due = sliced.map(|(at, _)| *at).filter(|at| {
             let state = &self.states[*at];
-            state.refusal.is_none() && (is_closing || state.pass.rows_of_b.is_none())
+            state.has_too_many_deletes() || state.pass.deletes > 0 && state.pass.rows_of_a.is_none()
         });
-        for at in Vec::from_iter(begun.chain(retried).chain(shrunk)) {
+        for at in Vec::from_iter(begun.chain(due)) {
             let pair = &tables.pairs[at];
             if !counts_deletes(pair, &self.states[at], guard) {
                 continue;
             }
-            self.in_use = Side::B;
-            let in_b = count(&mut *self.b, pair.plan_b())?;
+            let (in_a, in_b) = self.count_rows(at)?;
             guard.rows.insert(pair.name().to_owned(), in_b);
-            self.in_use = Side::A;
-            let in_a = if in_b == 0 { 0 } else { count(self.watch().source(), pair.plan_a())? };
             self.states.update(at, |state| {
-                // A refused slice shows again what it finds. The rows that have arrived since must not count.
+                // The rows that have arrived since a refusal must not make the deletes look smaller.
                 if !state.has_too_many_deletes() {
                     state.pass.rows_of_b = Some(in_b + state.pass.deletes);
-                    state.pass.seen_deletes = 0;
                 }
                 state.pass.rows_of_a = Some(in_a);
                 state.pass.counted_deletes = state.pass.deletes + in_b.saturating_sub(in_a);
             });
         }
         Ok(())
+    }
+
+    /// The tables whose waiting changes may have been undone in A, by a tenth or more. A count is only a reason to compare,
+    /// because A is ahead of B.
+    pub(super) fn possibly_repaired(&mut self) -> Result<Vec<usize>> {
+        let mut found = Vec::new();
+        for at in self.states.guarded.clone() {
+            let (sums, postponed) = (self.states[at].guarded, self.states[at].postponed_updates);
+            let is_stopped = self.ruling.stops.iter().any(|(stopped, ..)| *stopped == at);
+            let (in_a, in_b) = if sums.deletes > 0 { self.count_rows(at)? } else { (0, 0) };
+            if in_b.saturating_sub(in_a) * 10 < sums.deletes * 9
+                || is_stopped && sums.updates > 0 && postponed * 10 > sums.updates * 11
+            {
+                found.push(at);
+            }
+        }
+        Ok(found)
+    }
+
+    /// A's rows and B's. A is not counted if B has none.
+    fn count_rows(&mut self, at: usize) -> Result<(u64, u64)> {
+        let tables = self.tables.clone();
+        self.in_use = Side::B;
+        let in_b = count(&mut *self.b, tables.pairs[at].plan_b())?;
+        self.in_use = Side::A;
+        let a = self.watch().source();
+        Ok((if in_b == 0 { 0 } else { count(a, tables.pairs[at].plan_a())? }, in_b))
     }
 }

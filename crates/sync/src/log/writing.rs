@@ -10,10 +10,11 @@ use super::differences::{add_keys, compare_slice, refusal};
 use super::fetched::Fetched;
 use super::guard::{self, counts_deletes};
 use super::saved::SavedState;
-use super::state::{TableState, TableStates};
+use super::state::{Sums, TableState, TableStates};
 use super::{hidden_writes, together};
 use crate::compare::read_only::ReadOnly;
 use crate::compare::work::Work;
+use crate::compare::{LOOKED_UP, rows_of};
 use crate::endpoint::watch::{Cause, CheckpointUpdate};
 use crate::endpoint::{Applied, Endpoint};
 use crate::event::Event;
@@ -22,6 +23,7 @@ use crate::guard::pause::paused_table;
 use crate::job::context::WriteContext;
 use crate::job::permit::Permit;
 use crate::job::{Scan, TableJob};
+use crate::limit::A_FIFTH;
 use crate::pair::Pair;
 use crate::record::keep::StateEntries;
 use crate::record::now;
@@ -208,29 +210,62 @@ impl<'t> RoundWriter<'_, 't, '_> {
                 state.refusal = cause.map(|cause| paused_table(job.pair.name(), &cause));
             });
         }
-        if is_counted && (slice.is_some() || stale_deletes > 0) {
+        // The keys of a slice that is refused for another reason do not mean the same rows.
+        let state = &self.states[at];
+        if (state.refusal.is_none() || state.has_too_many_deletes())
+            && (slice.is_some() || stale_deletes > 0)
+        {
             let found = job.work.counts;
             self.states.update(at, |state| {
                 let is_first = slice.is_some_and(|slice| slice.after.is_none());
                 let is_continued = state.comparison.is_some() && !is_first;
                 let postponed = if is_continued { state.postponed_deletes } else { 0 };
                 let pass = &mut state.pass;
-                pass.seen_deletes = pass.deletes + postponed + found.only_in_b + stale_deletes;
+                if is_counted {
+                    pass.seen_deletes = pass.deletes + postponed + found.only_in_b + stale_deletes;
+                }
                 pass.seen_updates = pass.updates + found.changed;
             });
         }
         Ok(())
     }
 
-    /// A round of the log's keys alone needs no ruling, unless something waits.
+    /// A round of the log's keys alone needs no ruling, unless something waits or a table is missing.
     fn rule(&mut self) -> Result<Ruling> {
-        let is_waiting = self.writing.memory.guard.stopped().next().is_some();
-        if !(self.has_comparisons() || is_waiting || self.states.is_guarded()) {
+        let guard = &self.writing.memory.guard;
+        let is_suspect = self.states.is_guarded()
+            || guard.is_table_missing
+            || guard
+                .stopped()
+                .any(|it| self.tables.by_name.contains_key(it) || guard.paused.contains(it));
+        if !(is_suspect || self.has_comparisons()) {
             self.writing.memory.guard.waiting.clear();
             return Ok(Ruling::default());
         }
-        self.saved
-            .lend(self.writing, |writing| guard::rule(self.b, self.tables, self.states, writing))
+        let counts_updates = is_suspect && self.writing.options.unattended_guard;
+        let updates = if counts_updates { self.logged_updates()? } else { HashMap::new() };
+        self.saved.lend(self.writing, |writing| {
+            guard::rule(self.b, self.tables, self.states, &updates, writing)
+        })
+    }
+
+    /// How many of B's rows the log's keys would change, for each table of which they name over a fifth.
+    fn logged_updates(&mut self) -> Result<HashMap<usize, u64>> {
+        let mut updates = HashMap::new();
+        for (at, table) in &self.fetched.tables {
+            if !A_FIFTH.exceeded_by(table.keys.len() as u64, self.states[*at].rows) {
+                continue;
+            }
+            for keys in table.keys.chunks(LOOKED_UP) {
+                let in_b = rows_of(self.b, self.tables.pairs[*at].plan_b(), keys)?;
+                self.fetched.rows.each_of(*at, keys, |key, row| {
+                    let is_changed = row.zip(in_b.get(key)).is_some_and(|(new, old)| new != old);
+                    *updates.entry(*at).or_default() += u64::from(is_changed);
+                    Ok(())
+                })?;
+            }
+        }
+        Ok(updates)
     }
 
     /// Leaves out what must wait, moves the table's cursor, and adds the log's keys to the job.
@@ -273,9 +308,20 @@ impl<'t> RoundWriter<'_, 't, '_> {
                     state.postponed_deletes = 0;
                     state.postponed_updates = 0;
                 }
-                if is_counted {
-                    state.pass.deletes += found.only_in_b;
-                    state.pass.updates += found.changed;
+                state.postponed_deletes += std::mem::take(&mut job.outcome.postponed_deletes);
+                state.pass.deletes += if is_counted { found.only_in_b } else { 0 };
+                state.pass.updates += found.changed;
+                if slice.upto.is_none() && state.comparison.is_some() && !state.guarded.is_zero() {
+                    // The sums are exact now.
+                    let has_updates = permit == Permit::OnlyInserts || state.postponed_updates > 0;
+                    state.guarded = Sums {
+                        deletes: if state.postponed_deletes > 0 {
+                            state.pass.seen_deletes
+                        } else {
+                            0
+                        },
+                        updates: if has_updates { state.pass.seen_updates } else { 0 },
+                    };
                 }
                 state.advance(slice, rows, now());
             });

@@ -28,6 +28,11 @@ impl GuardMemory {
         self.sizes.of(table).stopped.is_some()
     }
 
+    /// B's rows of a table that cannot be counted now.
+    pub fn last_rows(&self, table: &str) -> u64 {
+        self.rows.get(table).copied().unwrap_or(self.sizes.of(table).rows)
+    }
+
     pub fn stopped(&self) -> impl Iterator<Item = &String> {
         self.sizes.stopped.iter()
     }

@@ -7,6 +7,7 @@ pub(crate) mod retries;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use crate::endpoint::identity::DatabaseIdentity;
 use crate::endpoint::{Counter, Key};
 use crate::memory::guard::GuardMemory;
 use crate::memory::obstacles::Obstacles;
@@ -24,6 +25,8 @@ pub(crate) struct SyncMemory {
     pub(crate) guard: GuardMemory,
     /// Whether A and B are known to be two databases, and not to be swapped.
     pub(crate) are_addresses_checked: bool,
+    /// What A said about its identity at that check.
+    pub(crate) identities: Vec<DatabaseIdentity>,
     /// The counters of A that B is known to have reached.
     pub(crate) counters: Vec<Counter>,
     /// The central columns that this site has stopped filling, as `TABLE.COLUMN`.

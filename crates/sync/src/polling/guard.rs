@@ -17,7 +17,6 @@ use crate::guard::unequal_keys::lossy_update;
 use crate::job::context::WriteContext;
 use crate::job::permit::Permit;
 use crate::job::{TableJob, Trust};
-use crate::limit::Stop;
 use crate::record::sizes::StoppedSize;
 use crate::sides::Sides;
 
@@ -32,7 +31,7 @@ pub(super) fn prepare(
         if let Some(rows) = job.kept.guarded_rows.take() {
             let sizes = &mut writing.memory.guard.sizes;
             let mut size = sizes.of(job.pair.name()).clone();
-            size.stopped = Some(StoppedSize { rows, all_rows: None });
+            size.stopped = Some(StoppedSize { rows, deletes: 0, all_rows: None });
             let entries =
                 [sizes.set(job.pair.name(), size)?, writing.position(job.pair, &job.kept)?];
             if !writing.options.dry_run {
@@ -116,14 +115,13 @@ fn check_deletes(
     }
     let ruling = deletes::rule(sides.b, &mut tables, writing)?;
     if ruling.stops.is_empty() {
-        writing.memory.guard.unsyncable = pauses.unsyncable();
+        deletes::accept_paused(writing);
     }
     for (at, ..) in ruling.stops.iter().filter(|_| options.unattended_guard && !options.dry_run) {
         forget_position(sides.b, &mut jobs[*at], writing)?;
     }
     // Without a centre, only a person at this machine can answer, so a sync that has no other table ends.
-    let is_total = |stop| matches!(stop, Stop::OverLimit(_) | Stop::WrongDatabase);
-    let total = ruling.stops.iter().filter(|it| is_total(it.1)).map(|it| it.0);
+    let total = ruling.stops.iter().filter(|it| it.1.is_total()).map(|it| it.0);
     let has_no_table = sides.b.site().is_none() && reach_all_tables(total.collect(), jobs);
     let stays_in_round = options.unattended_guard && pauses.is_enabled() && !has_no_table;
     pauses.guarded.clear();

@@ -73,7 +73,11 @@ fn put_new_rows(
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    if jobs.iter().all(|job| job.trust.new_rows().is_none()) {
+    // Another source must not be recorded before the guard has accepted it.
+    let is_new_source = jobs.iter().any(|job| writing.sources.predecessor(job.pair).is_some());
+    if is_new_source && !writing.options.yes
+        || jobs.iter().all(|job| job.trust.new_rows().is_none())
+    {
         return Ok(());
     }
     if writing.options.unattended_guard && is_guard_likely(sides, jobs, writing)? {
@@ -107,9 +111,9 @@ fn put_new_rows(
 
 /// Whether B's surplus alone may trip the guard, or the new versions may be updates that must wait.
 fn would_be_paused(job: &TableJob<'_>, writing: &WriteContext<'_>) -> bool {
-    let Some((a, b)) = job.counted.a.zip(job.rows_in_b()) else { return false };
     let limit = DeleteLimit::of(job.pair.name(), writing.options);
     let is_suspect = limit == DeleteLimit::BySize && writing.memory.guard.is_table_missing;
+    let Some((a, b)) = job.counted.a.zip(job.rows_in_b()) else { return is_suspect };
     let new = job.trust.new_rows().map_or(0, |new| new.count);
     limit.may_stop(b.saturating_sub(a), b) || is_suspect && limit.may_stop(new, b)
 }

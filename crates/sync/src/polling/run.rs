@@ -188,7 +188,7 @@ impl Run<'_> {
             if !options.dry_run {
                 refuse_alias(sides, &options.selection)?;
             }
-            let checked = reversed::refuse(sides, options);
+            let checked = reversed::refuse(sides, options, self.memory);
             if options.dry_run { would_stop(checked, events) } else { checked }?;
             self.memory.are_addresses_checked = true;
         }
@@ -253,7 +253,8 @@ impl Run<'_> {
         if !options.dry_run {
             constrain(sides, &pairs.pairs, &mut jobs, writing)?;
         }
-        if jobs.iter().any(|job| job.outcome.applied.written() > 0) {
+        if !options.skip_idle_counts {
+            // B may have been restored.
             writing.memory.counters.clear();
         }
         counters::catch_up(sides.b, counters, &pairs.pairs, writing)?;

@@ -20,6 +20,8 @@ const REMEMBERED_DAYS: u64 = 7;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct TableSize {
+    /// The rows when this entry was last written. They stand in for a count while the table is paused.
+    pub rows: u64,
     /// Days since 1970, each with the fewest rows of that day. Both ascend.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lows: Vec<(u64, u64)>,
@@ -32,6 +34,8 @@ pub(crate) struct TableSize {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(crate) struct StoppedSize {
     pub rows: u64,
+    /// The most deletes that have waited.
+    pub deletes: u64,
     /// The rows of all tables, if all tables wait.
     pub all_rows: Option<u64>,
 }
@@ -43,13 +47,15 @@ impl TableSize {
         lows.map(|(_, rows)| *rows).fold(rows, u64::min)
     }
 
-    /// Records that the table had `rows` until now.
-    pub fn grow_from(&mut self, rows: u64, now: u64) {
+    /// Records that the table had `rows` until now. Returns whether that is news.
+    pub fn grow_from(&mut self, rows: u64, now: u64) -> bool {
         let today = now / DAY_SECONDS;
-        if !self.lows.iter().any(|(day, low)| *day == today && *low <= rows) {
-            self.lows.retain(|(day, low)| is_recent(*day, now) && *low < rows);
-            self.lows.push((today, rows));
+        if self.lows.iter().any(|(day, low)| *day == today && *low <= rows) {
+            return false;
         }
+        self.lows.retain(|(day, low)| is_recent(*day, now) && *low < rows);
+        self.lows.push((today, rows));
+        true
     }
 }
 
@@ -79,7 +85,7 @@ impl Sizes {
     }
 
     pub fn of(&self, table: &str) -> &TableSize {
-        static UNKNOWN: TableSize = TableSize { lows: Vec::new(), stopped: None };
+        static UNKNOWN: TableSize = TableSize { rows: 0, lows: Vec::new(), stopped: None };
         self.by_table.get(table).unwrap_or(&UNKNOWN)
     }
 

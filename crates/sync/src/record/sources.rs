@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use syncline_base::error::{Kind, Result};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::endpoint::{Endpoint, Table};
+use crate::endpoint::identity::DatabaseIdentity;
+use crate::endpoint::{Endpoint, Table, registry};
 
 use super::keep::{StateEntries, StateStore, as_text, parse, whole_path};
 use crate::pair::Pair;
@@ -67,6 +68,9 @@ pub(crate) struct SourceEntry {
     /// The table's name in B.
     pub table: String,
     filter: Option<String>,
+    /// Recognizes the source under another address, until its server or machine restarts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    identities: Vec<DatabaseIdentity>,
     /// The source no longer has the table, and a person has confirmed that to the delete guard.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_gone: bool,
@@ -89,18 +93,23 @@ impl SourceEntry {
 #[derive(Default)]
 pub(crate) struct Sources {
     pub own: Source,
+    pub identities: Vec<DatabaseIdentity>,
     pub entries: Vec<SourceEntry>,
     /// The entries that will say that a table is gone from A, once a person has confirmed that.
     pub missing: Vec<SourceEntry>,
 }
 
 impl Sources {
-    pub fn of(own: Source) -> Sources {
-        Sources { own, ..Sources::default() }
+    pub fn new(own: Source, identities: &[DatabaseIdentity]) -> Sources {
+        Sources { own, identities: identities.to_vec(), ..Sources::default() }
     }
 
-    pub fn for_sync(Sides { a, b }: &Sides<'_>) -> Sources {
-        Sources::of(if b.site().is_some() { Source::of_site() } else { Source::of(a.address()) })
+    /// `identities` are those of A.
+    pub fn for_sync(Sides { a, b }: &Sides<'_>, identities: &[DatabaseIdentity]) -> Sources {
+        match b.site() {
+            Some(_) => Sources::new(Source::of_site(), &[]),
+            None => Sources::new(Source::of(a.address()), identities),
+        }
     }
 
     /// Reads the entries of B and of the state file.
@@ -121,6 +130,7 @@ impl Sources {
             source: self.own.clone(),
             table: pair.b.name.clone(),
             filter: pair.plan_b().filter.clone(),
+            identities: self.identities.clone(),
             is_gone: false,
             is_replaced: false,
         }
@@ -148,18 +158,37 @@ impl Sources {
         self.entries.iter().filter(|entry| entry.table == pair.b.name && entry.source != self.own)
     }
 
-    /// The tables that were synced from this source's address, on any machine.
-    pub fn tables_from_same_address(&self) -> impl Iterator<Item = &str> {
-        let entries = self.entries.iter().filter(|it| it.source.address == self.own.address);
-        entries.map(|entry| &*entry.table)
+    /// Adds the entries of the sites that this source owns, if `b` is a central database.
+    pub fn read_sites(&mut self, b: &mut dyn Endpoint) -> Result<()> {
+        for record in registry::records(b)? {
+            if record.ownership.owner.is_some_and(|owner| owner.id == self.own.id) {
+                for (_, text) in b.state(&format!("{}{PREFIX}", record.site.state_prefix()))? {
+                    self.entries.push(SourceEntry { source: self.own.clone(), ..parse(&text)? });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn has_own_identity(&self, entry: &SourceEntry) -> bool {
+        entry.identities.iter().any(|identity| self.identities.contains(identity))
+    }
+
+    /// The tables that were synced from this database, or from its address on any machine.
+    pub fn synced_tables(&self) -> impl Iterator<Item = &str> {
+        let is_own =
+            |it: &&SourceEntry| it.source.address == self.own.address || self.has_own_identity(it);
+        self.entries.iter().filter(is_own).map(|entry| &*entry.table)
     }
 
     /// The source that has last written the table, unless that is this database.
     pub fn predecessor(&self, pair: &Pair) -> Option<&Source> {
-        let latest = self.entries.iter().filter(|it| it.table == pair.b.name && !it.is_replaced);
-        let mut latest = latest.map(|entry| &entry.source);
-        let is_own = latest.clone().any(|source| source.is_same_database(&self.own));
-        latest.next().filter(|_| !is_own)
+        let mut latest =
+            self.entries.iter().filter(|it| it.table == pair.b.name && !it.is_replaced);
+        let is_own =
+            |it: &SourceEntry| it.source.is_same_database(&self.own) || self.has_own_identity(it);
+        let is_another = !latest.clone().any(is_own);
+        latest.next().filter(|_| is_another).map(|entry| &entry.source)
     }
 
     /// Whether a sync from another address has written the table since this one, whose position then means nothing.

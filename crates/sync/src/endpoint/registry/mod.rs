@@ -119,6 +119,11 @@ fn entry_name(site: &Site) -> String {
     format!("{PREFIX}{}", site.id())
 }
 
+/// The records of all sites, read as plain entries of the state. That works at any endpoint, even one that is only read.
+pub(crate) fn records(end: &mut dyn Endpoint) -> Result<Vec<SiteRecord>> {
+    end.state(PREFIX)?.iter().map(|(name, text)| parse(name, text)).collect()
+}
+
 fn list(store: &mut dyn RecordStore, site: Option<&Site>) -> Result<SiteList> {
     let entries = store.state(&site.map_or(PREFIX.to_owned(), entry_name))?;
     let mut sites =
