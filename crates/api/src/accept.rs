@@ -7,20 +7,16 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use hyper::body::{Body, Incoming};
-use hyper::server::conn::http1;
-use hyper::service::{HttpService, service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::service::service_fn;
 use syncline_base::codes;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use super::http::connection::{ClientConnection, Connections, FULL, ServerStage};
-use super::http::limits::HttpLimits;
+use super::http::connection::{ClientConnection, FULL, ServerStage};
 use super::http::repoll::repolled;
 use super::http::routes::Listener;
-use super::http::stall::WriteTimer;
+use super::http::serve::serve_http;
 use super::node::Node;
 use super::{dispatch, metrics};
 
@@ -107,40 +103,5 @@ async fn serve<S>(
     repolled(serve_http(stream, answer, (limits, 64 << 10), stage, connections, connection)).await;
     if let Some(upgraded) = connection.take_continuation() {
         upgraded.await;
-    }
-}
-
-/// Answers the requests of one connection, until it closes, is upgraded, or must end.
-pub(crate) async fn serve_http<S, A>(
-    stream: S,
-    answer: A,
-    (limits, buffer_bytes): (&HttpLimits, usize),
-    stage: impl Fn() -> ServerStage,
-    connections: &Connections,
-    connection: &Arc<ClientConnection>,
-) where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    A: HttpService<Incoming, Error = Infallible, ResBody: 'static>,
-    <A::ResBody as Body>::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    let io = TokioIo::new(WriteTimer::around(stream, limits.stall_timeout));
-    let served = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(limits.head_timeout)
-        .max_buf_size(buffer_bytes)
-        .serve_connection(io, answer)
-        .with_upgrades();
-    tokio::pin!(served);
-    loop {
-        tokio::select! {
-            biased;
-            _ = served.as_mut() => return,
-            () = connection.notified() => match stage() {
-                ServerStage::Draining => served.as_mut().graceful_shutdown(),
-                ServerStage::Ended => return,
-                ServerStage::Serving if connections.must_close(connection) => return,
-                ServerStage::Serving => {}
-            }
-        }
     }
 }

@@ -17,6 +17,7 @@ pub(super) mod params;
 pub(super) mod reply;
 pub(super) mod repoll;
 pub(super) mod routes;
+pub(super) mod serve;
 pub(super) mod shares;
 pub(super) mod stall;
 pub(super) mod tls;

@@ -45,11 +45,11 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::accept::serve_http;
 use crate::http::connection::{ClientConnection, Connections, FULL, ServerStage};
 use crate::http::limits::HttpLimits;
 use crate::http::open_files::connections_that_fit;
 use crate::http::routes::Listener;
+use crate::http::serve::serve_http;
 use exchange::{Exchange, Sender};
 use upstream::{BUFFER_BYTES, Target, Upstream};
 

@@ -17,10 +17,11 @@ use crate::job::context::WriteContext;
 use crate::job::permit::Permit;
 use crate::limit::{Case, Circumstances, DeleteLimit, Stop, Verdict, judge};
 use crate::pair::Pair;
+use crate::record::keep::StateEntries;
 use crate::record::now;
 use crate::record::sizes::{Sizes, StoppedSize};
 
-const UNRECORDED: &str = "the sizes of the tables cannot be recorded in B, so the delete guard knows only the present ones";
+pub(crate) const UNRECORDED: &str = "the sizes of the tables cannot be recorded in B, so the delete guard knows only the present ones";
 
 /// The changes that have been found in one table.
 #[derive(Clone, Copy)]
@@ -264,13 +265,14 @@ fn store_stops(
     writing.save_if_allowed(b, &entries, UNRECORDED)
 }
 
-/// After the writes: keeps track of B's sizes. `is_loaded` says whether a job's first load has ended.
+/// After the writes: keeps track of B's sizes, and returns the entries to store.
+/// `is_loaded` says whether a job's first load has ended.
 pub(crate) fn record_sizes(
     b: &mut dyn Endpoint,
     jobs: &[TableJob<'_>],
     is_loaded: impl Fn(&TableJob<'_>) -> bool,
     writing: &mut WriteContext<'_>,
-) -> Result<()> {
+) -> Result<StateEntries> {
     let guard = &mut writing.memory.guard;
     let mut entries = Vec::new();
     for job in jobs {
@@ -297,7 +299,7 @@ pub(crate) fn record_sizes(
             entries.push(guard.sizes.set(table, size)?);
         }
     }
-    writing.save_if_allowed(b, &entries, UNRECORDED)
+    Ok(entries)
 }
 
 fn refusal(b: &dyn Endpoint, table: &Changes<'_>, stop: Stop, writing: &WriteContext<'_>) -> Error {

@@ -256,7 +256,7 @@ impl Describer<'_, '_> {
         let job = |at| TableJob::new(&all, at, Default::default(), self.b.engine());
         let mut jobs: Vec<_> = (0..all.len()).map(job).collect();
         let mut sides = Sides { a: self.watch.source(), b: &mut *self.b };
-        self.saved.lend(self.writing, |writing| {
+        let entries = self.saved.lend(self.writing, |writing| {
             source_check::load(&mut sides, &mut jobs, only_b, writing)?;
             deletes::load(sides.b, pauses, writing)?;
             for pair in pairs.iter().filter(|pair| writing.sources.was_interrupted(pair)) {
@@ -269,6 +269,7 @@ impl Describer<'_, '_> {
             source_check::record(sides.b, &jobs, writing)?;
             filled::update(sides.b, pairs, writing)
         })?;
+        self.saved.write(self.b, &entries)?;
         let rules = |job: &TableJob<'_>| WriteRules {
             parents: job.links.parents.iter().map(|parent| parent.at).collect(),
             may_delete: !pauses.is_parent(job.pair.name()),

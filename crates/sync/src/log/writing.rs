@@ -88,7 +88,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
             test_hooks::pause("written");
         }
         let is_loaded = |job: &TableJob<'_>| self.states[places[job.at]].compared_at.is_some();
-        self.saved.lend(self.writing, |writing| record_sizes(self.b, &jobs, is_loaded, writing))?;
+        after.extend(record_sizes(self.b, &jobs, is_loaded, self.writing)?);
         for ((at, job), cause) in places.into_iter().zip(jobs).zip(causes) {
             self.record_hidden_writes(at, &job)?;
             self.finish_job(at, job, cause, &mut output);

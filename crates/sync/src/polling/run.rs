@@ -185,7 +185,8 @@ impl Run<'_> {
         let RunContext { options, stop, on_wait } = self.context;
         let rate = Rate::apply_to(sides, options.limit_rate);
         if !self.memory.are_addresses_checked {
-            if !options.dry_run {
+            // Asking a gateway would cost each run from cron a round trip on a slow link.
+            if !options.dry_run && sides.b.sends_every_row() {
                 refuse_alias(sides, &options.selection)?;
             }
             let checked = reversed::refuse(sides, options, self.memory);
@@ -259,7 +260,12 @@ impl Run<'_> {
         }
         counters::catch_up(sides.b, counters, &pairs.pairs, writing)?;
         indexes::build(sides.b, &pairs.pairs, writing)?;
-        filled::update(sides.b, &pairs.pairs, writing)?;
+        if !options.dry_run {
+            let is_loaded = |job: &TableJob<'_>| job.outcome.skipped.is_none();
+            let mut entries = deletes::record_sizes(sides.b, &jobs, is_loaded, writing)?;
+            entries.extend(filled::update(sides.b, &pairs.pairs, writing)?);
+            writing.save_if_allowed(sides.b, &entries, deletes::UNRECORDED)?;
+        }
         if options.prove && !options.dry_run {
             prove(sides.b, &mut jobs, options)?;
         }
@@ -358,7 +364,6 @@ fn write_and_record(
         )
     });
     writing.save_positions(sides.b, unsaved)?;
-    deletes::record_sizes(sides.b, jobs, |job| job.outcome.skipped.is_none(), writing)?;
     jobs.iter().for_each(|job| job.report_held(writing.events));
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::endpoint::ddl::default_test;
 use crate::endpoint::{Endpoint, Range, reached_end, stop_reading};
 use crate::job::context::WriteContext;
 use crate::pair::Pair;
-use crate::record::keep::{as_text, parse};
+use crate::record::keep::{StateEntries, as_text, parse};
 use crate::sides::Sides;
 
 const PREFIX: &str = "filled/";
@@ -143,19 +143,19 @@ fn conflict(pair: &Pair, at: usize) -> Error {
     )
 }
 
-/// Records the columns that the site fills, and leaves those that it no longer fills in the sync's memory.
+/// Leaves the columns that the site no longer fills in the sync's memory. Returns the entries that record those that it fills.
 pub(crate) fn update(
     b: &mut dyn Endpoint,
     pairs: &[Pair],
     writing: &mut WriteContext<'_>,
-) -> Result<()> {
-    if b.site().is_none() || writing.options.dry_run || pairs.is_empty() {
-        return Ok(());
+) -> Result<StateEntries> {
+    if b.site().is_none() || pairs.is_empty() {
+        return Ok(Vec::new());
     }
     let (name, schemas) = result_key(b, pairs, writing)?;
     if let Some(columns) = saved_result(b, &name, schemas, writing)? {
         writing.memory.unfilled = columns;
-        return Ok(());
+        return Ok(Vec::new());
     }
 
     // A site that fills every column needs no history.
@@ -180,7 +180,6 @@ pub(crate) fn update(
         }
     }
     entries.push((name, Some(as_text(&unfilled)?)));
-    writing.keep.write(b, pairs[0].plan_b(), &entries)?;
     writing.memory.unfilled = unfilled.columns;
-    Ok(())
+    Ok(entries)
 }
