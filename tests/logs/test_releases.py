@@ -115,6 +115,20 @@ def test_a_rolling_upgrade_copies_a_double_with_a_scale(scene, older):
     assert b.rows("t") == a.rows("t")
 
 
+@each("sqlite", "mariadb")
+def test_an_older_gateway_keeps_the_uuids_of_django_as_they_are(scene, engine):
+    key = "0b7e2c1a5d3f4e8a9c217f6a5b4c3d2e"
+    a = scene.database(
+        "mariadb",
+        "CREATE TABLE django_migrations (id int PRIMARY KEY)",
+        "CREATE TABLE t (id char(32) PRIMARY KEY)",
+        f"INSERT INTO t VALUES ('{key}')",
+    )
+    b = scene.database(engine)
+    scene.run("sync", a, serve(scene, PREVIOUS or scene.program, b), "--create")
+    assert b.rows("t") == [(key,)]
+
+
 def test_a_rolling_upgrade_corrects_addresses_below_the_mark(scene):
     a = scene.database("postgres", ADDRESSES.replace("id inet", "id int"))
     a.sql("INSERT INTO t SELECT i, '192.0.2.1', i FROM generate_series(1, 3000) i")

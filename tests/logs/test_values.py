@@ -230,3 +230,114 @@ def test_advice_keeps_the_default_of_an_instant_in_utc(scene):
     a = scene.database("postgres", "CREATE TABLE t (id int PRIMARY KEY, at timestamptz DEFAULT now())")
     sync = scene.follow(a, scene.database("mariadb", "CREATE TABLE t (id int PRIMARY KEY, at datetime)"))
     wait_until("the statement is printed", lambda: "SET DEFAULT (utc_timestamp(0))" in sync.output())
+
+
+@each(
+    ("10.000001001Z", "10.000001002Z", 2),
+    ("10.000001001 +0200 CEST", "10.000001002 +0200 CEST", 2),
+    ("10.500000001Z", "10.5Z", 1),
+    ("10+02:00", "10.0000001+02:00", 1),
+)
+def test_a_log_holds_keys_that_begin_to_collide(scene, old, new, held):
+    a = scene.database("node", "CREATE TABLE t (at datetime NOT NULL PRIMARY KEY, n int)")
+    a.sql(f"INSERT INTO t VALUES ('2024-01-01 00:00:{old}', 1)")
+    b = scene.database("postgres")
+    sync = scene.follow(a, b, "--create")
+    sync.wait_for('"following"')
+    a.sql(f"INSERT INTO t VALUES ('2024-01-01 00:00:{new}', 2)")
+    wait_until("the rows are held", lambda: any(line.get("held") == held for line in sync.lines()))
+    a.sql("DELETE FROM t WHERE n = 1")
+    wait_until("the other row arrives", lambda: b.sql("SELECT n FROM t") == [(2,)])
+
+
+def test_any_time_of_a_key_may_collide(scene):
+    a = scene.database("sqlite", "CREATE TABLE t (since datetime, upto datetime, PRIMARY KEY (since, upto))")
+    rows = [("1.000001001", "2"), ("1.000001002", "2"), ("3.5", "4.0000001"), ("3.5000001", "4"), ("1.000001003", "5")]
+    a.sql(*(f"INSERT INTO t VALUES ('2024-01-01 00:00:0{x}Z', '2024-01-01 00:00:0{y}Z')" for x, y in rows))
+    b = scene.database("postgres")
+    assert "4 rows held" in scene.run("sync", a, b, "--create", code=1).stdout
+    assert [upto.second for _, upto in b.rows("t")] == [5]
+
+
+@each(("at, sensor", "at, sensor"), ("sensor", "at, sensor"))
+def test_many_rows_may_share_a_time_in_their_key(scene, key_of_a, key_of_b):
+    """The sync times out if it compares each row with all others."""
+    table = "CREATE TABLE t (at timestamp NOT NULL, sensor int, PRIMARY KEY ({}))"
+    a = scene.database(
+        "sqlite",
+        table.format(key_of_a),
+        """WITH RECURSIVE n (i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < 15000)
+        INSERT INTO t SELECT '2024-01-01 00:00:00.123456789Z', i FROM n""",
+    )
+    b = scene.database("postgres", table.format(key_of_b))
+    scene.run("sync", a, b)
+
+
+NANOSECONDS = "2024-01-01 00:00:00.123456789"
+
+
+@each("sqlite", *SERVERS)
+def test_a_gateway_with_a_list_of_tables_names_truncated_times(scene, engine):
+    a = scene.database(engine, "CREATE TABLE t (id int PRIMARY KEY, fine text, plain text)")
+    a.sql(f"INSERT INTO t VALUES (1, '{NANOSECONDS}', '2024-01-01 00:00:00.123456000')")
+    b = scene.database("postgres", "CREATE TABLE t (id int PRIMARY KEY, fine timestamp, plain timestamp)")
+    assert "microsecond only in t.fine\n" in scene.run("sync", scene.gateway(a, "--tables", "t").url, b).stdout
+
+
+@each(*SERVERS)
+def test_a_gateway_with_a_list_of_tables_gives_numbers(scene, engine):
+    a = scene.database(engine, "CREATE TABLE t (id int PRIMARY KEY, price decimal(40,20), exact decimal(40,20))")
+    a.sql("INSERT INTO t VALUES (1, 9.5, 0.12345678901234567891)")
+    b = scene.database("sqlite")
+    scene.run("sync", scene.gateway(a, "--tables", "t").url, b, "--create")
+    assert b.rows("t") == [(1, 9.5, "0.12345678901234567891")]
+
+
+@each(("node", "--log"), ("sqlite", "--follow"))
+def test_times_of_later_rows_and_tables_are_named(scene, engine, mode):
+    a = scene.database(engine, "CREATE TABLE t (id int PRIMARY KEY, at datetime)")
+    b = scene.database("postgres")
+    sync = scene.spawn("sync", a, b, "--create", mode, *(["--every", "100ms"] if mode == "--follow" else []))
+    wait_until("B has the table", lambda: "t" in b.tables())
+    a.sql(f"CREATE TABLE u (id int PRIMARY KEY, at datetime); INSERT INTO u VALUES (1, '{NANOSECONDS}')")
+    wait_until("the new table is named", lambda: "dropped in u.at" in sync.output())
+
+    def is_named_after_a_write():
+        a.sql(f"INSERT INTO t SELECT count(*), '{NANOSECONDS}' FROM t")
+        return "dropped in t.at" in sync.output()
+
+    wait_until("the table that was empty is named", is_named_after_a_write)
+
+
+def test_a_run_by_versions_looks_only_at_new_times(scene):
+    a = scene.database(
+        "sqlite",
+        "CREATE TABLE t (id integer PRIMARY KEY, v int, old datetime, new datetime)",
+        f"""WITH RECURSIVE n (i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < 5000)
+        INSERT INTO t SELECT i, i, iif(i = 1, '{NANOSECONDS}', NULL), NULL FROM n""",
+    )
+    command = ("sync", a, scene.database("postgres"), "--create", "--version-column", "t=v")
+    assert "microsecond only in t.old\n" in scene.run(*command).stdout
+    a.sql(f"INSERT INTO t VALUES (5001, 5001, NULL, '{NANOSECONDS}')")
+    assert "microsecond only in t.new\n" in scene.run(*command).stdout
+
+
+DJANGO = "CREATE TABLE django_migrations (id int PRIMARY KEY)"
+MD5 = "d41d8cd98f00b204e9800998ecf8427e"
+
+
+@each(("sqlite", "postgres"), ("mariadb", "postgres"), ("sqlite", "mariadb"), ("mariadb", "mariadb"))
+def test_only_the_uuids_and_addresses_of_django_are_converted(scene, source, target):
+    a = scene.database(
+        source,
+        DJANGO,
+        "CREATE TABLE t (id char(32) PRIMARY KEY, ip char(39), word char(32), host char(39), md5 char(32) UNIQUE)",
+        "CREATE TABLE u (id int PRIMARY KEY, md5 char(32), FOREIGN KEY (md5) REFERENCES t (md5))",
+        f"INSERT INTO t VALUES ('{bare(ID)}', '::1', 'word', 'host', '{MD5}')",
+    )
+    b = scene.database(target)
+    notes = scene.run("sync", a, b, "--create").stderr
+    [(key, _, *others)] = b.rows("t")
+    assert [str(key), *others] == [bare(ID) if source == target else ID, "word", "host", MD5]
+    if source != target:
+        assert f"converted: t.id{', t.ip' if target == 'postgres' else ''}\n" in notes and "t.md5, u.md5\n" in notes

@@ -156,7 +156,10 @@ fn diff_once(
         events(Event::Note(&warning));
     }
     estimate(sides, &pairs, events);
-    let truncated_times = times::check(sides, &pairs.pairs, &mut |_| {})?;
+    let mut checks = times::TimeChecks::default();
+    for pair in &pairs.pairs {
+        checks.check(sides, pair, times::Seen::BothSides, &mut |_| {})?;
+    }
     let first = first_looks(sides, &pairs, options, events);
     let report = first.and_then(|first| recheck(sides, &pairs, first, options));
     let ended = sides.both(|end, _| end.end());
@@ -164,7 +167,7 @@ fn diff_once(
     ended?;
     Ok(DiffReport {
         missing_constraints: bare::missing(sides, &pairs.pairs)?,
-        truncated_times,
+        truncated_times: checks.truncated(),
         ..report
     })
 }

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use syncline_base::change::{Digest, Value};
-use syncline_base::error::Result;
+use syncline_base::error::{Kind, Result};
 
-use super::canon;
 use super::site::SiteScope;
 use super::table::{Column, Type};
+use super::{Endpoint, Range, canon};
 
 /// A column of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,10 +55,15 @@ impl Plan {
     }
 
     /// A plan for the values of one column, in the rows that match a condition.
-    pub(crate) fn of_column(table: &str, column: &Column, agreed: Type, filter: String) -> Plan {
+    pub(crate) fn of_column(
+        table: &str,
+        column: &Column,
+        agreed: Type,
+        filter: Option<String>,
+    ) -> Plan {
         let (name, declared) = (column.name.clone(), column.declared.clone());
         let columns = vec![PlannedColumn { name, declared, agreed, is_printed: false }];
-        Plan { table: table.to_owned(), columns, filter: Some(filter), ..Plan::without_table() }
+        Plan { table: table.to_owned(), columns, filter, ..Plan::without_table() }
     }
 
     pub fn has_table(&self) -> bool {
@@ -71,6 +76,11 @@ impl Plan {
 
     pub(crate) fn only_key(&self) -> Plan {
         Plan { columns: self.columns[..self.key].to_vec(), version: None, ..self.clone() }
+    }
+
+    /// The places of the key's times that lose their digits beyond the sixth.
+    pub fn truncated_key(&self) -> impl Iterator<Item = usize> {
+        (0..self.key).filter(|at| self.columns[*at].agreed.truncates())
     }
 
     /// ` WHERE …` with these conditions, the site and the filter; empty if there are none.
@@ -129,5 +139,27 @@ impl Plan {
     /// The values of a row in this plan's order.
     pub fn values(&self, row: &[u8]) -> Result<Vec<Value>> {
         canon::decode_row(row, self.columns.len())
+    }
+}
+
+/// Passes the texts of a plan for one column. Its filter only saves work, since a gateway may refuse it. Returns false if
+/// the user may not read the column.
+pub(crate) fn each_text(
+    end: &mut dyn Endpoint,
+    mut plan: Plan,
+    mut then: impl FnMut(&str),
+) -> Result<bool> {
+    loop {
+        let read = end.read(&plan, &[Range::ALL], &mut |_, row| {
+            if let [Value::Text(text)] = &plan.values(row)?[..] {
+                then(text);
+            }
+            Ok(())
+        });
+        match read {
+            Err(error) if error.kind() == Kind::Forbidden && plan.filter.take().is_some() => {}
+            Err(error) if error.kind() == Kind::Forbidden => return Ok(false),
+            read => return read.map(|()| true),
+        }
     }
 }

@@ -96,6 +96,11 @@ impl Type {
         }
     }
 
+    /// Whether times of this type lose their digits beyond the sixth.
+    pub(crate) fn truncates(self) -> bool {
+        self.digits() == Some(Type::ANY_DIGITS)
+    }
+
     /// What a type means where any word may be declared: SQLite itself looks at parts of the word, and so does this.
     pub(crate) fn meant_by(declared: &str) -> Type {
         let word = declared.to_ascii_uppercase();

@@ -23,7 +23,7 @@ use crate::guard::{deletes, source_check};
 use crate::job::TableJob;
 use crate::job::context::WriteContext;
 use crate::job::deferred::write_order;
-use crate::pair::{NotCompared, Pair, Pairs, times};
+use crate::pair::{NotCompared, Pair, Pairs};
 use crate::schema::prepare::prepare;
 use crate::schema::{bare, indexes};
 use crate::sides::Sides;
@@ -97,8 +97,6 @@ impl Describer<'_, '_> {
         let pairs: Vec<Pair> =
             write_order(&found.pairs).into_iter().map(|at| found.pairs[at].clone()).collect();
         if self.previous.pairs.is_empty() {
-            let truncated = times::check(&mut sides, &pairs, self.writing.events)?;
-            self.writing.memory.truncated_times = Some(truncated);
             let overlapping = self.saved.overlapping(self.b, &pairs)?;
             self.saved.write(self.b, &overlapping)?;
         }

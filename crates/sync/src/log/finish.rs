@@ -101,6 +101,7 @@ impl CutOver {
         }
         self.counters = Some(counters);
         follower.has_started_over = false;
+        follower.memory.times.end_pauses();
         follower.differed.clear();
         follower.force_retry();
         follower.compare_all(Cause::Finish);

@@ -29,6 +29,7 @@ use crate::guard::pause::{Pauses, is_rejected_statement};
 use crate::job::permit::Permit;
 use crate::memory::SyncMemory;
 use crate::options::SyncOptions;
+use crate::pair::times::Seen;
 use crate::schema::counters;
 
 use crate::job::context::WriteContext;
@@ -386,6 +387,7 @@ impl Follower {
         counters::catch_up(&mut *self.b, counters, &tables.pairs, writing)?;
         self.in_use = Side::A;
         self.keep_ahead(ahead);
+        self.check_times(&input, writing)?;
         let has_changed_b = is_closing && self.close(writing)?;
         let is_open = has_changed_b
             || was_comparing
@@ -571,6 +573,23 @@ impl Follower {
         {
             self.requests.add(table, Cause::Unexplained);
         }
+    }
+
+    fn check_times(
+        &mut self,
+        input: &RoundInput<'_>,
+        writing: &mut WriteContext<'_>,
+    ) -> Result<()> {
+        let sides = &mut Sides { a: self.watch.source(), b: &mut *self.b };
+        for (at, table) in &input.fetched.tables {
+            let (pair, times) = (&self.tables.pairs[*at], &mut writing.memory.times);
+            let seen = if table.slice.is_some() { Seen::BothSides } else { Seen::Changes(None) };
+            times.check(sides, pair, seen, writing.events)?;
+            if self.states.held_keys(*at).next().is_some() {
+                times.explain(sides.a, pair, writing.events)?;
+            }
+        }
+        Ok(())
     }
 
     /// Records a round that was written.

@@ -65,7 +65,7 @@ impl Follower {
             only_b: self.tables.only_b.clone(),
             not_synced: self.tables.not_synced.clone(),
             paused: self.paused(),
-            truncated_times: self.memory.truncated_times.clone().unwrap_or_default(),
+            truncated_times: self.memory.times.truncated(),
         }
     }
 

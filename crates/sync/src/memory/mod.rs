@@ -12,6 +12,7 @@ use crate::endpoint::{Counter, Key};
 use crate::memory::guard::GuardMemory;
 use crate::memory::obstacles::Obstacles;
 use crate::memory::retries::RetrySchedule;
+use crate::pair::times::TimeChecks;
 
 /// The held rows that were deleted and inserted in vain, so that a hopeless row neither costs time nor blocks later ones. By
 /// table: the key and the hash of A's row.
@@ -31,8 +32,7 @@ pub(crate) struct SyncMemory {
     pub(crate) counters: Vec<Counter>,
     /// The central columns that this site has stopped filling, as `TABLE.COLUMN`.
     pub(crate) unfilled: Vec<String>,
-    /// The columns whose times lose digits, once the process has looked for them.
-    pub(crate) truncated_times: Option<Vec<String>>,
+    pub(crate) times: TimeChecks,
     /// The large rows that wait for their turn.
     pub(crate) rows_in_transit: usize,
     /// How long a round sends large rows before the next round has its turn. `None` if no round follows.

@@ -43,7 +43,8 @@ use crate::job::{Outcome, Saving, Scan, TableJob, Trust};
 use crate::memory::SyncMemory;
 use crate::memory::retries::Due;
 use crate::options::SyncOptions;
-use crate::pair::{Pair, Pairs, times};
+use crate::pair::times::Seen;
+use crate::pair::{Pair, Pairs};
 use crate::record::held::Held;
 use crate::record::keep::StateStore;
 use crate::schema::counters;
@@ -130,7 +131,7 @@ fn rounds(
         report.rounds += 1;
     }
     pauses.finish()?;
-    report.truncated_times = run.memory.truncated_times.clone().unwrap_or_default();
+    report.truncated_times = run.memory.times.truncated();
     Ok(report)
 }
 
@@ -201,9 +202,6 @@ impl Run<'_> {
         if !options.dry_run {
             keep.ensure_loaded_unfinished(sides.b)?;
         }
-        if self.memory.truncated_times.is_none() {
-            self.memory.truncated_times = Some(times::check(sides, &pairs.pairs, events)?);
-        }
         let mut writing = WriteContext::new(options, stop, events, keep);
         writing.rate = rate;
         writing.on_wait = on_wait;
@@ -242,6 +240,7 @@ impl Run<'_> {
         deletes::load(sides.b, pauses, writing)?;
         guard::prepare(sides.b, &mut jobs, writing)?;
         let counters = counters::read(sides, &pairs.pairs, writing)?;
+        let marks = Vec::from_iter(jobs.iter().map(|job| job.kept.mark.clone()));
         let done = self.in_snapshot(sides, &pairs.pairs, &mut jobs, writing, pauses);
         let ended = sides.both(|end, _| end.end());
         self.unreported.add(&jobs);
@@ -250,6 +249,9 @@ impl Run<'_> {
         if resets_log {
             // A running `--log` has begun again meanwhile, and this round may have replaced its rows with older ones.
             writing.keep.write(sides.b, pairs.pairs[0].plan_b(), &log_removals)?;
+        }
+        for (job, mark) in jobs.iter().zip(&marks) {
+            check_times(sides, job, mark.as_deref(), writing)?;
         }
         if !options.dry_run {
             constrain(sides, &pairs.pairs, &mut jobs, writing)?;
@@ -365,6 +367,25 @@ fn write_and_record(
     });
     writing.save_positions(sides.b, unsaved)?;
     jobs.iter().for_each(|job| job.report_held(writing.events));
+    Ok(())
+}
+
+/// Looks only at the rows that the round has read. `mark` is the table's mark before the round.
+fn check_times(
+    sides: &mut Sides<'_>,
+    job: &TableJob<'_>,
+    mark: Option<&[u8]>,
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    let times = &mut writing.memory.times;
+    if matches!(job.scan, Scan::Whole(_) | Scan::FirstLoad(_)) {
+        times.check(sides, job.pair, Seen::BothSides, writing.events)?;
+    } else if job.outcome.applied.written() > 0 {
+        times.check(sides, job.pair, Seen::Changes(mark), writing.events)?;
+    }
+    if writing.options.dry_run || !job.held.rows.is_empty() || job.outcome.skipped.is_some() {
+        times.explain(sides.a, job.pair, writing.events)?;
+    }
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use syncline_base::error::{Error, Kind, Result};
 
 use crate::endpoint::ddl::{self, Concession, Constraint, is_refusal, parent_of, refers_to_key};
 use crate::endpoint::table::{Fidelity, TableDetails};
-use crate::endpoint::{Column, Endpoint, Engine, ForeignKey, Plan, PlannedColumn, Table};
+use crate::endpoint::{Column, Endpoint, Engine, ForeignKey, Plan, Table};
 
 use super::indexes::{self, PendingIndex};
 use crate::compare::questions::count;
@@ -126,14 +126,9 @@ fn without_violated_references(sides: &mut Sides<'_>, tables: &mut [Table]) -> R
     let mut notes = Vec::new();
     for table in tables {
         for constraint in Constraint::unvalidated(table) {
-            let Column { name, declared, kind, .. } = table.columns[0].clone();
-            let orphans = Plan {
-                table: table.name.clone(),
-                columns: vec![PlannedColumn { name, declared, agreed: kind, is_printed: false }],
-                key: 1,
-                filter: Some(constraint.violation(Engine::Postgres)),
-                ..Plan::without_table()
-            };
+            let (column, filter) = (&table.columns[0], constraint.violation(Engine::Postgres));
+            let orphans =
+                Plan { key: 1, ..Plan::of_column(&table.name, column, column.kind, Some(filter)) };
             match count(sides.a, &orphans) {
                 Ok(0) => continue,
                 Err(error) if !is_refusal(&error) => return Err(error),

@@ -6,7 +6,9 @@
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 
-use syncline_base::change::{BodyReader, Change as Logged, Commit, Decoder, ValueRef, Version};
+use syncline_base::change::{
+    BodyReader, Change as Logged, Commit, Decoder, Value, ValueRef, Version,
+};
 use syncline_base::error::Result;
 use syncline_store::sqlite::SnapshotLog;
 use syncline_sync::endpoint::sqlite::SqliteRenderer;
@@ -24,11 +26,15 @@ pub(super) fn compare_all(followed: &HashMap<String, Plan>, cause: Cause) -> Cha
     followed.keys().map(|table| (table.clone(), Change::Compare(cause))).collect()
 }
 
+/// The logged keys as they are stored, by table, if their times lose digits.
+pub(super) type StoredKeys = HashMap<String, Vec<Vec<Value>>>;
+
 /// The changes of the followed tables from `floor` to the snapshot.
 pub(super) fn changed_after(
     log: &SnapshotLog,
     followed: &HashMap<String, Plan>,
     floor: Version,
+    stored: &mut StoredKeys,
 ) -> Result<Changes> {
     let mut collector = KeyCollector::new(log, followed);
     let mut version = floor;
@@ -44,7 +50,7 @@ pub(super) fn changed_after(
             version = commit.version();
         }
     }
-    Ok(collector.into_changes())
+    Ok(collector.into_changes(stored))
 }
 
 struct KeyCollector<'a> {
@@ -137,9 +143,10 @@ impl<'a> KeyCollector<'a> {
         }
     }
 
-    fn into_changes(self) -> Changes {
+    fn into_changes(self, by_table: &mut StoredKeys) -> Changes {
         let mut changes = self.compared;
-        for (name, TableKeys { keys, .. }) in self.keyed {
+        for (name, TableKeys { keys, stored, .. }) in self.keyed {
+            by_table.extend(stored.map(|keys| (name.to_owned(), keys)));
             let change = Change::Keys(ChangedKeys { keys, ..ChangedKeys::default() });
             let earlier = changes.insert(name.to_owned(), change);
             assert!(earlier.is_none(), "{name} is both compared and followed by keys");
@@ -153,6 +160,8 @@ struct TableKeys<'a> {
     places: Vec<usize>,
     renderer: SqliteRenderer<'a>,
     keys: BTreeSet<Key>,
+    /// `None` unless the key's times lose digits.
+    stored: Option<Vec<Vec<Value>>>,
     bytes: usize,
 }
 
@@ -164,6 +173,7 @@ impl<'a> TableKeys<'a> {
             places: places.collect::<Option<_>>().unwrap_or_default(),
             renderer: SqliteRenderer::new(plan),
             keys: BTreeSet::new(),
+            stored: plan.truncated_key().next().map(|_| Vec::new()),
             bytes: 0,
         }
     }
@@ -175,7 +185,11 @@ impl<'a> TableKeys<'a> {
             return Ok(None);
         }
         let (key, _) = self.renderer.render(|column| Ok(values[self.places[column]]))?;
-        let bytes = if self.keys.insert(key.to_vec()) { key.len() + KEY_OVERHEAD } else { 0 };
+        let mut bytes = if self.keys.insert(key.to_vec()) { key.len() + KEY_OVERHEAD } else { 0 };
+        if let Some(stored) = self.stored.as_mut().filter(|_| bytes > 0) {
+            stored.push(self.places.iter().map(|place| values[*place].to_owned()).collect());
+            bytes *= 2;
+        }
         self.bytes += bytes;
         Ok(Some(bytes))
     }

@@ -18,6 +18,7 @@ use syncline_base::net;
 use syncline_engine::{Database, Subscriber};
 use syncline_store::sqlite::SnapshotLog;
 use syncline_sync::endpoint::identity::DatabaseIdentity;
+use syncline_sync::endpoint::sqlite::keys_beside;
 use syncline_sync::endpoint::watch::{Cause, Change, Changes};
 use syncline_sync::endpoint::wire::log::{LogCall, LogSnapshot};
 use syncline_sync::endpoint::wire::{self, Kind as FrameKind};
@@ -127,16 +128,27 @@ impl LogSession {
     ) -> Result<Option<(Position, Changes)>> {
         self.wait_to_reach(witness);
         self.begin_snapshot(endpoint)?;
-        read_log(endpoint, |log| {
+        let mut stored = keys::StoredKeys::new();
+        let mut begun = read_log(endpoint, |log| {
             self.check_schema(log)?;
             self.subscriber.iter_mut().for_each(|it| it.was_given(log.position.version));
             let Some(followed) = &self.followed else { return Ok(None) };
             let changes = match discontinuity(log, &[floor, witness])? {
                 Some(cause) => keys::compare_all(followed, cause),
-                None => keys::changed_after(log, followed, floor.version)?,
+                None => keys::changed_after(log, followed, floor.version, &mut stored)?,
             };
             Ok(Some((log.position, changes)))
-        })
+        })?;
+        // The log does not show which keys collide, and so keep their digits.
+        if let (Some((_, changes)), Some(followed)) = (&mut begun, &self.followed) {
+            let connection = endpoint.sqlite_connection().expect("a node serves a SQLite copy");
+            for (table, stored) in stored {
+                if let Some(Change::Keys(changed)) = changes.get_mut(&table) {
+                    changed.keys.extend(keys_beside(connection, &followed[&table], &stored)?);
+                }
+            }
+        }
+        Ok(begun)
     }
 
     /// A client that comes from another node may be slightly ahead. If this copy stays behind, the client compares.

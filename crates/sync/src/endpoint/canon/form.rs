@@ -320,6 +320,12 @@ pub(crate) fn takes_bare_uuid(size: Option<u32>) -> bool {
     matches!(size, Some(32..36))
 }
 
+/// A UUID as a column of this many characters takes it. Any other text stays as it is.
+pub(crate) fn uuid_text(text: &str, size: Option<u32>) -> String {
+    let is_bare = takes_bare_uuid(size) && uuid_bytes(text).is_some();
+    if is_bare { text.replace('-', "") } else { text.to_owned() }
+}
+
 /// The 16 bytes of a UUID's text; none if it is not one.
 pub(crate) fn uuid_bytes(text: &str) -> Option<Vec<u8>> {
     hex::bytes(&text.replace('-', "")).filter(|bytes| bytes.len() == 16)

@@ -24,7 +24,7 @@ pub mod form;
 mod json;
 pub(super) mod moment;
 
-pub(crate) use moment::unix_time;
+pub(crate) use moment::{has_finer_digits, unix_time};
 
 use syncline_base::change::{Digest, Value, ValueRef};
 use syncline_base::codes;

@@ -31,6 +31,12 @@ pub(super) fn moment(text: &str, digits: u8) -> Option<String> {
     Some(format!("{date} {:02}:{:02}{}", minutes / 60, minutes % 60, &clock[5..]))
 }
 
+/// Whether a time has a digit other than zero beyond the microsecond.
+pub(crate) fn has_finer_digits(text: &str) -> bool {
+    let fraction = text.split_once('.').map_or("", |(_, rest)| rest);
+    fraction.bytes().take_while(u8::is_ascii_digit).skip(6).any(|digit| digit != b'0')
+}
+
 /// The whole seconds from 1970 to a date or a timestamp.
 pub(crate) fn unix_time(text: &str) -> Option<i64> {
     let moment = moment(text, Type::ANY_DIGITS)?;

@@ -9,7 +9,7 @@
 //!   JSONField               text, JSON_VALID    json        json        jsonb
 //! ```
 //!
-//! Django declares no other field as `char`. But nothing tells a duration's `bigint` from any other.
+//! A custom field may be a `char` too, so its values decide. Nothing tells a duration's `bigint` from any other.
 
 use super::super::{Engine, Table, Type};
 
@@ -27,10 +27,9 @@ pub(crate) fn adapt(tables: &mut [Table], from: Engine, to: Engine) -> Option<St
         for column in &mut table.columns {
             let is_key = table.key.contains(&column.name)
                 || table.foreign_keys.iter().any(|key| key.columns.contains(&column.name));
-            let is_char = from != Engine::Postgres && column.declared.starts_with("char(");
             match column.kind {
-                kind if kind == Type::Uuid || is_char && column.size == Some(32) => {
-                    (column.kind, column.size) = (Type::Uuid, Some(32));
+                Type::Uuid => {
+                    column.size = Some(32);
                     column.declared.clear();
                 }
                 _ if column.declared == "interval" => column.kind = Type::Integer,
@@ -38,7 +37,6 @@ pub(crate) fn adapt(tables: &mut [Table], from: Engine, to: Engine) -> Option<St
                     column.kind = Type::Json;
                 }
                 _ if to != Engine::Postgres => {}
-                _ if is_char && column.size == Some(39) => column.declared = "inet".into(),
                 Type::Timestamp { digits } => column.kind = Type::Timestamptz { digits },
                 Type::Integer
                     if !is_key && matches!(&*column.declared, "bigint" | "bigint(20)") =>

@@ -175,12 +175,8 @@ pub(super) fn to_store(value: Value, column: &PlannedColumn) -> Sql {
                 None => Sql::from(text),
             }
         }
-        Value::Text(id)
-            if column.agreed == Type::Uuid
-                && form::takes_bare_uuid(declared().size)
-                && form::uuid_bytes(&id).is_some() =>
-        {
-            Sql::from(id.replace('-', ""))
+        Value::Text(id) if column.agreed == Type::Uuid => {
+            Sql::from(form::uuid_text(&id, declared().size))
         }
         Value::Text(text)
             if matches!(column.agreed, Type::Document { is_python: true, .. })

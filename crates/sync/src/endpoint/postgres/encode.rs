@@ -27,6 +27,12 @@ pub(super) fn written(
         let what = format!("{}.{} ({}) {why}", relation.table.name, planned.name, planned.declared);
         Err(refused(what))
     };
+    let value = match (storage.base, value) {
+        (Base::Text | Base::Char, Value::Text(id)) if planned.agreed == Type::Uuid => {
+            &Value::Text(form::uuid_text(id, storage.size))
+        }
+        _ => value,
+    };
     match (storage.base, value) {
         (_, Value::Null) => Ok(None),
         (Base::Bytea, value) => match bytes_of(value, planned.agreed) {
@@ -39,13 +45,6 @@ pub(super) fn written(
         },
         (Base::Other, Value::Integer(micros)) if storage.cast == "interval" => {
             Ok(Some(interval::text(*micros)))
-        }
-        (Base::Text | Base::Char, Value::Text(id))
-            if planned.agreed == Type::Uuid
-                && form::takes_bare_uuid(storage.size)
-                && uuid_bytes(id).is_some() =>
-        {
-            Ok(Some(id.replace('-', "")))
         }
         (Base::Text | Base::Char, Value::Text(text)) if too_long(text, storage.size) => {
             cannot("is too short for the value")

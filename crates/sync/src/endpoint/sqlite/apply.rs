@@ -31,6 +31,7 @@ pub(super) fn apply(
     scans: &mut KeyScans,
     batches: &[Batch<'_>],
 ) -> Result<Vec<Applied>> {
+    batches.iter().try_for_each(|batch| scans.prepare(connection, batch))?;
     let may_swap_values = batches.iter().any(|batch| batch.puts.len() > 1);
     let applied = match apply_in(connection, scans, batches, SqliteStrategy::InPlace) {
         Err(WriteError::Sqlite(error)) if is_taken(&error) && may_swap_values => {
@@ -93,7 +94,8 @@ fn write_batch(
         let conflict = conflict_clause(transaction, batch.plan, &triggers)?;
         // The rows that are about to go may be the only samples.
         let spelling = Spelling::of(transaction, batch.plan)?;
-        let mut lookup = KeyLookup::new(transaction, batch.plan, scans)?;
+        let mut lookup =
+            KeyLookup::new(transaction, batch.plan, spelling.of_key(batch.plan), scans)?;
         // Deletes come first: a row that is put may need a unique value of one that goes.
         delete(transaction, batch, &mut lookup, &mut applied)?;
         put(transaction, batch, &mut lookup, &spelling, strategy, conflict, &mut applied)?;
@@ -302,12 +304,13 @@ fn to_store(
     row: &[u8],
     there: Option<&StoredRow>,
 ) -> Result<Vec<Value>> {
-    let mut values = spelling.apply(plan.values(row)?);
-    if let Some(there) = there {
-        let (new, old) = (plan.values(row)?, plan.values(&there.canonical)?);
-        for at in (0..values.len()).filter(|at| new[*at] == old[*at]) {
-            values[at].clone_from(&there.values[at]);
-        }
+    let new = plan.values(row)?;
+    let Some(there) = there else { return Ok(spelling.apply(new)) };
+    let old = plan.values(&there.canonical)?;
+    let kept = Vec::from_iter((0..new.len()).filter(|at| new[*at] == old[*at]));
+    let mut values = spelling.apply(new);
+    for at in kept {
+        values[at].clone_from(&there.values[at]);
     }
     Ok(values)
 }

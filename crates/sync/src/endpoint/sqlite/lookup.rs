@@ -2,7 +2,7 @@
 //!
 //! The index finds a key in the table's usual [`Spelling`]. One scan lists the other keys, so that a new row costs no
 //! scan of its own. Our writes never add to that list. Another program's may, so the scan is then repeated, in at most a
-//! tenth of the time.
+//! tenth of the time, and if possible before the write lock is taken.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -14,13 +14,15 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
 use super::failure::failed;
-use super::read::{self, by_key, each_stored, invalid_text, is_spelled_once, sql_value};
+use super::read::{self, by_key, each_stored, has_one_spelling, invalid_text, sql_value};
 use super::spelling::Spelling;
 use crate::endpoint::site::SiteScope;
-use crate::endpoint::{Plan, Row, canon, sort};
+use crate::endpoint::{Batch, Plan, Row, canon, sort};
 
 /// The pause after a scan, as a multiple of its duration.
 const PAUSE_PER_SCAN: u32 = 10;
+/// At a centre, nearly all other writes are those of other sites, which leave this site's keys alone.
+const PAUSE_PER_SCAN_OF_SITE: u32 = 1_000;
 
 /// A connection's scans, by table and site.
 #[derive(Default)]
@@ -33,6 +35,37 @@ struct KeyScan {
     repeat_after: Instant,
     /// The stored values of each key that has an unusual spelling; `None` if there is no such key.
     unusual: Option<Connection>,
+}
+
+impl KeyScans {
+    /// Scans the keys now if the batch needs a new scan, so that other writers need not wait for it.
+    pub fn prepare(&mut self, connection: &Connection, batch: &Batch<'_>) -> Result<()> {
+        let plan = batch.plan;
+        if has_one_spelling(plan) || self.recent(plan, data_version(connection)?).is_some() {
+            return Ok(());
+        }
+        let spelling = Spelling::of(connection, &plan.only_key())?;
+        let mut lookup = KeyLookup::new(connection, plan, spelling, self)?;
+        for key in batch.deletes.iter().chain(batch.puts.iter().map(|(key, _)| key)) {
+            if lookup.scan.is_none() {
+                lookup.find(key)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn recent(&self, plan: &Plan, data_version: i64) -> Option<&KeyScan> {
+        let scan = self.0.get(&scan_name(plan))?;
+        (scan.data_version == data_version || Instant::now() < scan.repeat_after).then_some(scan)
+    }
+}
+
+fn scan_name(plan: &Plan) -> (String, Option<String>) {
+    (plan.table.clone(), plan.site.as_ref().map(SiteScope::condition))
+}
+
+fn data_version(connection: &Connection) -> Result<i64> {
+    connection.pragma_query_value(None, "data_version", |row| row.get(0)).map_err(failed)
 }
 
 pub(super) struct StoredRow {
@@ -56,11 +89,11 @@ impl<'a> KeyLookup<'a> {
     pub fn new(
         connection: &'a Connection,
         plan: &'a Plan,
+        spelling: Spelling,
         scans: &'a mut KeyScans,
     ) -> Result<KeyLookup<'a>> {
         let everything = Plan { filter: None, ..plan.clone() };
         let select = connection.prepare_cached(&by_key(&everything)).map_err(failed)?;
-        let spelling = Spelling::of(connection, &plan.only_key())?;
         Ok(KeyLookup { connection, plan, select, spelling, scans, scan: None })
     }
 
@@ -68,7 +101,7 @@ impl<'a> KeyLookup<'a> {
         let values = canon::decode_key(key)?;
         self.refuse_invalid_text(&values)?;
         let found = self.find_as(key, &self.spelling.apply(values))?;
-        if found.is_some() || self.plan.columns[..self.plan.key].iter().all(is_spelled_once) {
+        if found.is_some() || has_one_spelling(self.plan) {
             return Ok(found);
         }
         self.unusual_spelling(key)?.map_or(Ok(None), |values| self.find_as(key, &values))
@@ -76,14 +109,20 @@ impl<'a> KeyLookup<'a> {
 
     fn find_as(&mut self, key: &[u8], spelled: &[Value]) -> Result<Option<StoredRow>> {
         let mut there = None;
-        each_stored(self.plan, &mut self.select, spelled, |found, row, stored| {
-            // The collation may match other keys too.
-            if found == key {
-                let values = read::values(stored, self.plan.columns.len()).map_err(failed)?;
-                there = Some(StoredRow { canonical: row.to_vec(), values });
-            }
-            Ok(())
-        })?;
+        each_stored(
+            self.connection,
+            self.plan,
+            &mut self.select,
+            spelled,
+            |found, row, stored| {
+                // The collation may match other keys too.
+                if found == key {
+                    let values = read::values(stored, self.plan.columns.len()).map_err(failed)?;
+                    there = Some(StoredRow { canonical: row.to_vec(), values });
+                }
+                Ok(())
+            },
+        )?;
         Ok(there)
     }
 
@@ -104,16 +143,13 @@ impl<'a> KeyLookup<'a> {
     /// Scans the keys unless an earlier scan will do. Returns the scan's name.
     fn refresh_scan(&mut self) -> Result<(String, Option<String>)> {
         let plan = Plan { filter: None, ..self.plan.only_key() };
-        let name = (plan.table.clone(), plan.site.as_ref().map(SiteScope::condition));
-        let version = self.connection.pragma_query_value(None, "data_version", |row| row.get(0));
-        let (data_version, began) = (version.map_err(failed)?, Instant::now());
-        let is_current = self.scans.0.get(&name).is_some_and(|scan| {
-            let is_recent = scan.data_version == data_version || began < scan.repeat_after;
-            is_recent && scan.plan == plan && scan.spelling == self.spelling
-        });
+        let (name, data_version) = (scan_name(&plan), data_version(self.connection)?);
+        let (recent, began) = (self.scans.recent(&plan, data_version), Instant::now());
+        let is_current = recent.is_some_and(|it| it.plan == plan && it.spelling == self.spelling);
         if !is_current {
             let unusual = self.unusual_keys(&plan)?;
-            let repeat_after = Instant::now() + began.elapsed() * PAUSE_PER_SCAN;
+            let pause = if plan.site.is_some() { PAUSE_PER_SCAN_OF_SITE } else { PAUSE_PER_SCAN };
+            let repeat_after = Instant::now() + began.elapsed() * pause;
             let spelling = self.spelling.clone();
             let scan = KeyScan { plan, spelling, data_version, repeat_after, unusual };
             self.scans.0.insert(name.clone(), scan);
@@ -124,7 +160,7 @@ impl<'a> KeyLookup<'a> {
     fn unusual_keys(&self, plan: &Plan) -> Result<Option<Connection>> {
         let file = sort::temporary("CREATE TABLE keys (key BLOB PRIMARY KEY, stored BLOB)")?;
         let mut select = self.connection.prepare(&read::selection(plan, &[])).map_err(failed)?;
-        each_stored(plan, &mut select, &[], |key, _, stored| {
+        each_stored(self.connection, plan, &mut select, &[], |key, _, stored| {
             let stored = read::values(stored, plan.key).map_err(failed)?;
             if stored != self.spelling.apply(canon::decode_key(key)?) {
                 file.prepare_cached("INSERT OR IGNORE INTO keys VALUES (?, ?)")

@@ -32,6 +32,7 @@ mod snapshot_copy;
 mod spelling;
 #[cfg(test)]
 mod tests;
+mod time_keys;
 
 use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt;
@@ -51,6 +52,7 @@ pub use describe::mirrored_original;
 pub use read::SqliteRenderer;
 pub use read_only::open_to_read;
 pub use schema_text::LossySql;
+pub use time_keys::keys_beside;
 
 use super::chunk::{Chunk, Range};
 use super::counter::Counter;

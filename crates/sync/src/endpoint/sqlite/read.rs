@@ -15,6 +15,7 @@ use super::failure::failed;
 use super::pages::Rowids;
 use super::record::RecordReader;
 use super::spelling::Spelling;
+use super::time_keys::TimeKeys;
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::chunk::Range;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
@@ -35,32 +36,12 @@ pub(super) fn sql_value(value: &Value) -> Sql<'_> {
     }
 }
 
-/// Selects the plan's columns, and after them the result of [`collides`], if it has one.
+/// Selects the plan's columns.
 pub(super) fn selection(plan: &Plan, conditions: &[String]) -> String {
     // If a column was dropped meanwhile, SQLite would read its unqualified name as a string.
     let qualified = |name: &String| format!("{}.{}", quoted(&plan.table), quoted(name));
-    let columns: Vec<String> = plan.names().iter().map(qualified).chain(collides(plan)).collect();
+    let columns: Vec<String> = plan.names().iter().map(qualified).collect();
     selected(plan, &columns.join(", "), conditions)
-}
-
-/// SQL for whether another row's key differs from this one only beyond the microsecond, if the plan drops such digits.
-fn collides(plan: &Plan) -> Option<String> {
-    let key = &plan.columns[..plan.key];
-    let time = key.iter().rfind(|it| it.agreed.digits() == Some(Type::ANY_DIGITS))?;
-    let (table, name) = (quoted(&plan.table), quoted(&time.name));
-    let rest = key.iter().filter(|it| it.name != time.name).map(|it| quoted(&it.name));
-    let same_rest = String::from_iter(rest.map(|it| format!(" AND _other.{it} IS {table}.{it}")));
-    let (own, other) = (format!("{table}.{name}"), format!("_other.{name}"));
-    let micros = |it: &str| format!("(substr({it}, 1, 17), CAST(substr({it}, 18, 9) AS REAL))");
-    // Every spelling of this microsecond begins with the prefix, so the index finds them.
-    let prefix = format!("rtrim(substr({own}, 1, 26), '0.')");
-    Some(format!(
-        "CASE WHEN substr({own}, 20, 8) GLOB '.{}' THEN EXISTS (SELECT 1 FROM {table} AS _other \
-         WHERE {other} BETWEEN {prefix} AND {prefix} || '~' AND {other} <> {own} AND {} = {}{same_rest}) END",
-        "[0-9]".repeat(7),
-        micros(&other),
-        micros(&own)
-    ))
 }
 
 fn selected(plan: &Plan, what: &str, conditions: &[String]) -> String {
@@ -91,8 +72,6 @@ impl<'a> SqliteRenderer<'a> {
     }
 
     pub(crate) fn render_sql(&mut self, row: &SqlRow<'_>) -> Result<(&[u8], &[u8])> {
-        let extra = row.get_ref(self.plan.columns.len());
-        self.collides = self.plan.key > 0 && matches!(extra, Ok(Sql::Integer(1)));
         self.render(|i| Ok(value(row.get_ref(i).map_err(failed)?)))
     }
 
@@ -108,7 +87,7 @@ impl<'a> SqliteRenderer<'a> {
             let value = value_at(i)?;
             let ready = form::is_ready(value, column.agreed)
                 || self.texts[i] && is_other_text(value)
-                || self.collides && i < self.plan.key && column.agreed.digits().is_some();
+                || self.collides && i < self.plan.key && column.agreed.truncates();
             let owned = if ready { None } else { Some(form::conform(value, column.agreed)) };
             let value = owned.as_deref().map_or(value, Value::as_ref);
             if i < self.plan.key {
@@ -149,17 +128,19 @@ pub(super) fn values(row: &SqlRow<'_>, count: usize) -> rusqlite::Result<Vec<Val
     (0..count).map(|i| Ok(value(row.get_ref(i)?).to_owned())).collect()
 }
 
-fn each(
+pub(super) fn each(
+    connection: &Connection,
     plan: &Plan,
     select: &mut Statement<'_>,
     arguments: &[Value],
     mut then: impl FnMut(&[u8], &[u8]) -> Result<()>,
 ) -> Result<()> {
-    each_stored(plan, select, arguments, |key, row, _| then(key, row))
+    each_stored(connection, plan, select, arguments, |key, row, _| then(key, row))
 }
 
 /// Passes each row's key, its canonical form, and the row as it is stored.
 pub(super) fn each_stored(
+    connection: &Connection,
     plan: &Plan,
     select: &mut Statement<'_>,
     arguments: &[Value],
@@ -168,7 +149,19 @@ pub(super) fn each_stored(
     let mut renderer = SqliteRenderer::new(plan);
     let mut rows =
         select.query(params_from_iter(arguments.iter().map(sql_value))).map_err(failed)?;
+    let (truncated, mut times) = (Vec::from_iter(plan.truncated_key()), None);
     while let Some(stored) = rows.next().map_err(failed)? {
+        let loses_digits = |at: &usize| {
+            stored.get_ref(*at).is_ok_and(|it| it.as_str().is_ok_and(canon::has_finer_digits))
+        };
+        renderer.collides = false;
+        if truncated.iter().any(loses_digits) {
+            let times = match &times {
+                Some(times) => times,
+                None => &*times.insert(TimeKeys::of(connection, plan)?),
+            };
+            renderer.collides = times.collides(&values(stored, plan.key).map_err(failed)?)?;
+        }
         let (key, row) = renderer.render_sql(stored)?;
         then(key, row, stored)?;
     }
@@ -182,7 +175,7 @@ fn every(connection: &Connection, plan: &Plan, sink: &mut Sink<'_>) -> Result<()
     }
     let mut scan = || {
         let mut all = connection.prepare(&selection(plan, &[])).map_err(failed)?;
-        each(plan, &mut all, &[], |key, row| sink(key, row))
+        each(connection, plan, &mut all, &[], |key, row| sink(key, row))
     };
     if plan.where_clause(&[]).is_empty() && lacks_collation(connection, plan)? {
         return collations::with_stand_ins(connection, &plan.table, scan);
@@ -256,7 +249,7 @@ fn in_order(
         }
         let (sql, arguments) = selection_in(plan, range)?;
         let mut select = connection.prepare_cached(&sql).map_err(failed)?;
-        each(plan, &mut select, &arguments, |key, row| {
+        each(connection, plan, &mut select, &arguments, |key, row| {
             check_ascending(plan, &mut last, key)?;
             sink(key, row)
         })?;
@@ -312,23 +305,27 @@ pub(super) fn keys(
     select.reset_status(StatementStatus::FullscanStep);
     let mut is_indexed = true;
     let spelling = Spelling::of(connection, &plan.only_key())?;
+    let times = TimeKeys::of(connection, plan)?;
     for wanted in keys {
-        let spelled = spelling.apply(canon::decode_key(wanted)?);
-        each(plan, &mut select, &spelled, |key, row| match key == wanted {
-            true => {
-                missing.remove(key);
-                sink(key, row)
-            }
-            false => Ok(()),
-        })?;
+        for spelled in times.candidates(&spelling.apply(canon::decode_key(wanted)?))? {
+            each(connection, plan, &mut select, &spelled, |key, row| match key == wanted {
+                true => {
+                    missing.remove(key);
+                    sink(key, row)
+                }
+                false => Ok(()),
+            })?;
+        }
         // A plan's key may be a foreign key without an index. One more scan then finds all other rows.
-        if keys.len() > MAX_SCANS && select.get_status(StatementStatus::FullscanStep) > 0 {
+        let has_scanned =
+            times.has_scanned.get() || select.get_status(StatementStatus::FullscanStep) > 0;
+        if keys.len() > MAX_SCANS && has_scanned {
             is_indexed = false;
             break;
         }
     }
-    let has_other_spellings = !plan.columns[..plan.key].iter().all(is_spelled_once)
-        || missing.iter().any(|key| may_be_invalid_text(plan, key));
+    let has_other_spellings =
+        !has_one_spelling(plan) || missing.iter().any(|key| may_be_invalid_text(plan, key));
     if missing.is_empty() || is_indexed && !has_other_spellings {
         return Ok(());
     }
@@ -351,8 +348,12 @@ pub(super) fn invalid_text<'v>((column, value): (&PlannedColumn, &'v Value)) -> 
     (is_text && std::str::from_utf8(bytes).is_err()).then_some(bytes)
 }
 
+pub(super) fn has_one_spelling(plan: &Plan) -> bool {
+    plan.columns[..plan.key].iter().all(is_spelled_once)
+}
+
 /// Whether a column holds each value in its canonical form only: a uuid in a column of texts may be in upper case.
-pub(super) fn is_spelled_once(column: &PlannedColumn) -> bool {
+fn is_spelled_once(column: &PlannedColumn) -> bool {
     let declared = column.declared.to_ascii_uppercase();
     match column.agreed {
         Type::Stored => true,
@@ -391,7 +392,7 @@ pub(super) fn since(
     let (condition, arguments) = at_least(plan, version)?;
     let sql = format!("{} ORDER BY {}", selection(plan, &[condition]), version_column(plan));
     let mut select = connection.prepare_cached(&sql).map_err(failed)?;
-    each(plan, &mut select, &arguments, |key, row| {
+    each(connection, plan, &mut select, &arguments, |key, row| {
         match plan.has_reached(row, version, strict)? {
             true => sink(key, row),
             false => Ok(()),
@@ -410,7 +411,7 @@ pub(super) fn newest(connection: &Connection, plan: &Plan) -> Result<Option<Key>
             selection(&plan, std::slice::from_ref(&there))
         );
         let mut select = connection.prepare_cached(&sql).map_err(failed)?;
-        each(&plan, &mut select, &[], |key, row| sink(key, row))
+        each(connection, &plan, &mut select, &[], |key, row| sink(key, row))
     })?;
     let Some(mut newest) = first else { return Ok(None) };
     let (condition, arguments) = at_least(&plan, Some(&newest))?;
@@ -418,7 +419,7 @@ pub(super) fn newest(connection: &Connection, plan: &Plan) -> Result<Option<Key>
         return Ok(Some(newest));
     }
     let mut select = connection.prepare_cached(&selection(&plan, &[condition])).map_err(failed)?;
-    each(&plan, &mut select, &arguments, |_, row| {
+    each(connection, &plan, &mut select, &arguments, |_, row| {
         if let Some(version) = plan.version_of(row)? {
             newest = version.max(std::mem::take(&mut newest));
         }
@@ -443,7 +444,7 @@ pub(super) fn nth_key(
     let (sql, arguments) = selection_in(plan, &range)?;
     let sql = format!("{sql} LIMIT 1 OFFSET {}", n.saturating_sub(1));
     let mut select = connection.prepare_cached(&sql).map_err(failed)?;
-    each(plan, &mut select, &arguments, |key, _| {
+    each(connection, plan, &mut select, &arguments, |key, _| {
         nth = Some(key.to_vec());
         Ok(())
     })?;

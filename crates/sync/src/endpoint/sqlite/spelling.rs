@@ -28,7 +28,8 @@ enum Style {
     Canonical,
     UuidBytes,
     Uuid {
-        is_bare: bool,
+        /// The number of characters that the column has room for, or that its values have.
+        size: Option<u32>,
         is_upper: bool,
         has_braces: bool,
     },
@@ -61,6 +62,10 @@ impl Spelling {
         plan.columns.iter().map(style).collect::<Result<_>>().map(Spelling)
     }
 
+    pub fn of_key(&self, plan: &Plan) -> Spelling {
+        Spelling(self.0[..plan.key].to_vec())
+    }
+
     /// Spells the canonical values of a row, or of a key.
     pub fn apply(&self, mut values: Vec<Value>) -> Vec<Value> {
         for (value, (agreed, style)) in values.iter_mut().zip(&self.0) {
@@ -89,7 +94,7 @@ impl Style {
                 }
                 let sample = sample.unwrap_or("-");
                 Style::Uuid {
-                    is_bare: form::takes_bare_uuid(numbers(&declared).0) || !sample.contains('-'),
+                    size: if sample.contains('-') { numbers(&declared).0 } else { Some(32) },
                     is_upper: sample.contains(|c: char| c.is_ascii_uppercase()),
                     has_braces: sample.starts_with('{'),
                 }
@@ -109,8 +114,8 @@ impl Style {
     fn apply(&self, value: &Value) -> Option<Value> {
         Some(Value::Text(match (self, value) {
             (Style::UuidBytes, Value::Text(id)) => return form::uuid_bytes(id).map(Value::Blob),
-            (Style::Uuid { is_bare, is_upper, has_braces }, Value::Text(id)) => {
-                let id = if *is_bare { id.replace('-', "") } else { id.clone() };
+            (Style::Uuid { size, is_upper, has_braces }, Value::Text(id)) => {
+                let id = form::uuid_text(id, *size);
                 let id = if *is_upper { id.to_ascii_uppercase() } else { id };
                 if *has_braces { format!("{{{id}}}") } else { id }
             }
