@@ -60,6 +60,7 @@ pub mod survey;
 pub mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod texts;
 pub(crate) mod version;
 mod virtual_table;
 pub mod watch;

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use syncline_base::change::{Digest, Value};
-use syncline_base::error::{Kind, Result};
+use syncline_base::error::Result;
 
+use super::canon;
 use super::site::SiteScope;
 use super::table::{Column, Type};
-use super::{Endpoint, Range, canon};
 
 /// A column of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,27 +139,5 @@ impl Plan {
     /// The values of a row in this plan's order.
     pub fn values(&self, row: &[u8]) -> Result<Vec<Value>> {
         canon::decode_row(row, self.columns.len())
-    }
-}
-
-/// Passes the texts of a plan for one column. Its filter only saves work, since a gateway may refuse it. Returns false if
-/// the user may not read the column.
-pub(crate) fn each_text(
-    end: &mut dyn Endpoint,
-    mut plan: Plan,
-    mut then: impl FnMut(&str),
-) -> Result<bool> {
-    loop {
-        let read = end.read(&plan, &[Range::ALL], &mut |_, row| {
-            if let [Value::Text(text)] = &plan.values(row)?[..] {
-                then(text);
-            }
-            Ok(())
-        });
-        match read {
-            Err(error) if error.kind() == Kind::Forbidden && plan.filter.take().is_some() => {}
-            Err(error) if error.kind() == Kind::Forbidden => return Ok(false),
-            read => return read.map(|()| true),
-        }
     }
 }

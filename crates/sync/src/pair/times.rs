@@ -11,7 +11,7 @@ use syncline_base::error::{Kind, Result};
 
 use super::Pair;
 use crate::endpoint::ddl::quoted_name;
-use crate::endpoint::plan::each_text;
+use crate::endpoint::texts::each_text;
 use crate::endpoint::{Column, Endpoint, Engine, Plan, Type, canon, exact};
 use crate::event::{Event, Events};
 use crate::sides::Sides;

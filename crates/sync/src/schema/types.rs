@@ -9,7 +9,7 @@ use syncline_base::error::Result;
 use crate::endpoint::canon::form;
 use crate::endpoint::ddl::{django, is_text_in_sqlite, parent_of, quoted_name};
 use crate::endpoint::exact::is_whole;
-use crate::endpoint::plan::each_text;
+use crate::endpoint::texts::each_text;
 use crate::endpoint::{Column, Endpoint, Engine, Plan, Table, Type};
 use crate::pair::Pair;
 use crate::sides::Sides;

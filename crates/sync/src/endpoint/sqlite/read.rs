@@ -7,14 +7,13 @@ use rusqlite::{Connection, Row as SqlRow, Statement, StatementStatus, params_fro
 use syncline_base::change::affinity::Affinity;
 use syncline_base::change::{Digest, Value, ValueRef, quoted};
 use syncline_base::error::Result;
-use syncline_base::sqlite_format::text;
 
 use super::affinity::compares_as_agreed;
 use super::collations;
 use super::failure::failed;
 use super::pages::Rowids;
 use super::record::RecordReader;
-use super::spelling::Spelling;
+use super::spelling::{Spelling, value};
 use super::time_keys::TimeKeys;
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::chunk::Range;
@@ -111,16 +110,6 @@ fn holds_texts(column: &PlannedColumn) -> bool {
 
 fn is_other_text(value: ValueRef<'_>) -> bool {
     matches!(value, ValueRef::Text(text) if !form::is_plain_decimal(text))
-}
-
-pub(super) fn value(sql: Sql<'_>) -> ValueRef<'_> {
-    match sql {
-        Sql::Null => ValueRef::Null,
-        Sql::Integer(i) => ValueRef::Integer(i),
-        Sql::Real(r) => ValueRef::Real(r),
-        Sql::Text(bytes) => text(bytes),
-        Sql::Blob(blob) => ValueRef::Blob(blob),
-    }
 }
 
 /// The first values of a row.

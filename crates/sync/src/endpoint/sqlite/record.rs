@@ -13,7 +13,8 @@ use syncline_base::sqlite_format::{damaged, split};
 use super::catalogue;
 use super::failure::failed;
 use super::pages::{Pages, Rowids};
-use super::read::{self, SqliteRenderer};
+use super::read::SqliteRenderer;
+use super::spelling;
 use crate::endpoint::chunk::Range;
 use crate::endpoint::{Plan, Sink, Type, canon};
 
@@ -170,7 +171,7 @@ fn learn(
         if place.width() > fields && defaults[at].is_none() {
             let (column, table) = (quoted(&plan.columns[at].name), quoted(&plan.table));
             let sql = format!("SELECT {column} FROM {table} WHERE {ROWID} = ?");
-            let value = |row: &rusqlite::Row<'_>| Ok(read::value(row.get_ref(0)?).to_owned());
+            let value = |row: &rusqlite::Row<'_>| Ok(spelling::value(row.get_ref(0)?).to_owned());
             defaults[at] = Some(connection.query_row(&sql, [rowid], value).map_err(failed)?);
         }
     }

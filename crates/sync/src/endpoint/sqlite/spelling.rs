@@ -6,12 +6,13 @@
 //! Left out: zones other than UTC. Where the application writes an offset, new times get `+00:00`.
 
 use rusqlite::Connection;
-use syncline_base::change::{Value, quoted};
+use rusqlite::types::ValueRef as Sql;
+use syncline_base::change::{Value, ValueRef, quoted};
 use syncline_base::error::Result;
+use syncline_base::sqlite_format::text;
 
 use super::describe::texts;
 use super::failure::failed;
-use super::read;
 use crate::endpoint::canon::form;
 use crate::endpoint::ddl::django;
 use crate::endpoint::table::numbers;
@@ -170,6 +171,16 @@ impl TimeStyle {
     }
 }
 
+pub(super) fn value(sql: Sql<'_>) -> ValueRef<'_> {
+    match sql {
+        Sql::Null => ValueRef::Null,
+        Sql::Integer(i) => ValueRef::Integer(i),
+        Sql::Real(r) => ValueRef::Real(r),
+        Sql::Text(bytes) => text(bytes),
+        Sql::Blob(blob) => ValueRef::Blob(blob),
+    }
+}
+
 fn as_texts(values: &[Value]) -> impl Iterator<Item = &str> {
     values.iter().filter_map(|value| match value {
         Value::Text(text) => Some(text.as_str()),
@@ -188,7 +199,7 @@ fn samples(connection: &Connection, table: &str, column: &PlannedColumn) -> Resu
         // SQLite cannot open a table whose key has the application's own collation.
         let sql = format!("SELECT {source} NOT INDEXED LIMIT {SAMPLED_ROWS}");
         let Ok(mut select) = connection.prepare_cached(&sql) else { continue };
-        let values = select.query_map([], |row| Ok(read::value(row.get_ref(0)?).to_owned()));
+        let values = select.query_map([], |row| Ok(value(row.get_ref(0)?).to_owned()));
         let mut values: Vec<Value> = values.and_then(Iterator::collect).map_err(failed)?;
         values.retain(|it| *it != Value::Null && form::conforms(it.as_ref(), column.agreed));
         if !values.is_empty() {
