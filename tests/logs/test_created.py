@@ -1,5 +1,8 @@
 """An application behaves on the tables of `--create` as it did on A's, or is told what differs."""
 
+import re
+from uuid import UUID
+
 import psycopg2
 from harness import MYSQLS, assert_equal, each, wait_equal
 from test_exact import printed_schema
@@ -144,3 +147,41 @@ def test_a_taken_name_costs_no_type_and_an_unchecked_row_arrives(scene):
     notes = scene.run("sync", a, b, "--create").stderr
     assert "NOT VALID" in notes and "t_pkey" in notes
     assert b.sql("SELECT id, pg_typeof(mood)::text FROM t") == [(-1, "mood")]
+
+
+@each(*MYSQLS, "sqlite", "postgres")
+def test_ordinary_defaults_of_postgres_work_after_the_cut_over(scene, target):
+    fixed = "0b7e2c1a-5d3f-4e8a-9c21-7f6a5b4c3d2e"
+    a = scene.database(
+        "postgres",
+        rf"""CREATE TABLE t (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), n int UNIQUE,
+            token text DEFAULT gen_random_uuid(), day date DEFAULT now(), clock time(0) DEFAULT localtime(0),
+            utc timestamp DEFAULT (now() AT TIME ZONE 'utc'), also timestamp DEFAULT timezone('utc', now()),
+            fixed uuid DEFAULT '{fixed}', since timestamptz DEFAULT '2024-01-01 02:00:00.5+02',
+            midnight timestamptz DEFAULT '2024-01-01 00:00+00', bytes bytea DEFAULT '\x00ff', empty bytea DEFAULT '');
+        INSERT INTO t (n) VALUES (0)""",
+    )
+    b = scene.database(target)
+    done = scene.run("sync", a, b, "--create", "--log", "--finish", environment={"SYNCLINE_LOAD_BARE": "1"})
+    assert "not carried over" not in done.stderr
+    b.sql("DELETE FROM t", "INSERT INTO t (n) VALUES (1), (2)")
+    for key, _, token, day, clock, utc, also, *constants, since, midnight, some, empty in b.rows("t"):
+        assert all(str(it) == str(UUID(str(it), version=4)) for it in (key, token))
+        assert re.fullmatch(r"[\d-]{10} \d?\d:\d\d:\d\d", f"{day} {clock}") and utc and utc == also
+        assert [str(it) for it in constants] == [fixed] and (bytes(some), bytes(empty)) == (b"\0\xff", b"")
+        assert str(since).startswith("2024-01-01 00:00:00.5") and str(midnight).startswith("2024-01-01 00:00:00")
+
+
+@each(("mariadb", "mysql"), ("mysql", "mariadb"), ("mysql", "postgres"), ("mariadb", "sqlite"))
+def test_ordinary_defaults_of_mysql_work_after_the_cut_over(scene, source, target):
+    key = "uuid" if source == "mariadb" else "char(36)"
+    a = scene.database(
+        source,
+        f"""CREATE TABLE t (id {key} PRIMARY KEY DEFAULT (uuid()), n int, list json DEFAULT (json_array()),
+            map json DEFAULT (json_object()), clock time DEFAULT (curtime()), at datetime DEFAULT (now()))""",
+    )
+    b = scene.database(target)
+    assert "DEFAULT" not in scene.run("sync", a, b, "--create", "--log", "--finish").stderr
+    b.sql("INSERT INTO t (n) VALUES (1), (2)")
+    for key, _, items, mapping, *times in b.rows("t"):
+        assert UUID(str(key)) and (str(items), str(mapping)) == ("[]", "{}") and None not in times

@@ -341,3 +341,62 @@ def test_only_the_uuids_and_addresses_of_django_are_converted(scene, source, tar
     assert [str(key), *others] == [bare(ID) if source == target else ID, "word", "host", MD5]
     if source != target:
         assert f"converted: t.id{', t.ip' if target == 'postgres' else ''}\n" in notes and "t.md5, u.md5\n" in notes
+
+
+CARTS = [
+    "CREATE TABLE cart (id uuid PRIMARY KEY, name varchar(2000))",
+    "CREATE TABLE item (id int PRIMARY KEY, cart uuid, FOREIGN KEY (cart) REFERENCES cart (id))",
+    f"INSERT INTO cart VALUES ('{ID}', 'a'), ('{OTHER_ID}', 'b')",
+    f"INSERT INTO item VALUES (1, '{ID}')",
+]
+JOINED = "SELECT count(*) FROM item JOIN cart ON cart.id = item.cart"
+
+
+@each(("postgres", ""), ("mariadb", ""), ("sqlite", ""), ("sqlite", "--site=shop=one --constraints"))
+def test_the_text_of_a_uuid_finds_its_row_in_mysql(scene, source, flags):
+    a, b = scene.database(source, *CARTS), scene.database("mysql")
+    if source != "mariadb":
+        # The text gets what the UUID leaves of an index entry.
+        a.sql("CREATE UNIQUE INDEX widest ON cart (id, name)")
+    scene.run("sync", a, b, "--create", "--tables=cart", *flags.split())
+    scene.run("sync", a, b, "--create", *flags.split())
+    assert b.value(f"{JOINED} WHERE cart.id = '{ID}' AND item.cart = '{ID.upper()}'") == 1
+    assert b.value("SELECT cart FROM item") == ID
+
+
+@each(
+    ("postgres", "binary(16)", ""),
+    ("postgres", "varchar(36)", ""),
+    ("sqlite", "char(32)", ""),
+    ("sqlite", "binary(16)", "--site=shop=one"),
+    ("sqlite", "binary(16)", "--site=shop=one --constraints"),
+)
+def test_a_new_child_stores_a_uuid_like_its_existing_parent(scene, source, declared, flags):
+    key = "shop varchar(20), PRIMARY KEY (shop, id)" if flags else "PRIMARY KEY (id)"
+    a = scene.database(source, *CARTS)
+    b = scene.database("mysql", f"CREATE TABLE cart (id {declared}, name text, {key})")
+    assert "collation" not in scene.run("sync", a, b, "--create", *flags.split()).stderr
+    assert b.value(JOINED) == 1
+
+
+@each(f"'{bare(ID)}'", f"X'{bare(ID)}'")
+def test_a_files_uuid_keeps_its_form_in_mysql(scene, value):
+    a = scene.database("sqlite", "CREATE TABLE t (id uuid PRIMARY KEY)", f"INSERT INTO t VALUES ({value})")
+    b = scene.database("mysql")
+    scene.run("sync", a, b, "--create")
+    assert b.value(f"SELECT count(*) FROM t WHERE id = {value}") == 1
+
+
+@each(*SERVERS, "sqlite")
+def test_a_column_without_a_type_goes_by_its_values(scene, target):
+    a = scene.database("sqlite", "CREATE TABLE t (id PRIMARY KEY, reals, numbers, mixed)")
+    a.sql("INSERT INTO t VALUES (9, 9.5, 9.5, 9), (10, 1e300, 10, 'x')")
+    b = scene.database(target)
+    scene.run("sync", a, b, "--create")
+    a.sql("ALTER TABLE t ADD later", "UPDATE t SET later = id")
+    scene.run("sync", a, b, "--create")
+    assert b.sql("SELECT max(id), max(reals), max(numbers), max(mixed), max(later) FROM t") == [
+        (10, 1e300, 10, "x", 10)
+    ]
+    a.sql("UPDATE t SET later = '007' WHERE id = 9")
+    scene.run("sync", a, b, code=int(target != "sqlite"))

@@ -80,7 +80,7 @@ impl CounterMoves {
             return self.problems.push(missing_right("B", "SELECT, UPDATE", name));
         };
         if source.step.signum() != successor.step.signum() {
-            return self.problems.push(format!("{name} counts in opposite directions in A and B"));
+            return self.problems.push(format!("{name} counts in opposite directions in A and B; alter B's sequence, or remove the counter from B's column"));
         }
         let next = match source.step == successor.step {
             true => wanted,

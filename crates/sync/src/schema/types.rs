@@ -25,6 +25,11 @@ pub(super) fn adapt(sides: &mut Sides<'_>, tables: &mut [Table]) -> Result<Vec<S
             }
         }
     }
+    if to == Engine::Sqlite && from == to {
+        // A column without a type converts no value, whatever it holds today.
+        let columns = tables.iter_mut().flat_map(|table| &mut table.columns);
+        columns.filter(|it| it.declared.is_empty()).for_each(|it| it.kind = Type::Stored);
+    }
     // The tables that sites share are not the application's own.
     let known = if sides.b.site().is_none() { sides.a.tables()? } else { Vec::new() };
     if known.iter().all(|table| table.name != django::MIGRATIONS) {

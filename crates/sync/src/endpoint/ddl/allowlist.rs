@@ -14,7 +14,8 @@ const TYPES: &str = "\
     bigint bit boolean box bytea character cidr circle date daterange double inet int4range int8range \
     integer interval json jsonb line lseg macaddr macaddr8 money name numeric numrange path point \
     polygon real smallint text time timestamp tsquery tsrange tstzrange tsvector uuid xml varchar bpchar \
-    int4multirange int8multirange nummultirange datemultirange tsmultirange";
+    int4multirange int8multirange nummultirange datemultirange tsmultirange tstzmultirange jsonpath \
+    oid oidvector int2vector tid cid xid xid8 pg_lsn pg_snapshot txid_snapshot refcursor";
 
 /// Functions that only compute, and keywords that stand before brackets.
 const CALLS: &str = "\
@@ -23,7 +24,8 @@ const CALLS: &str = "\
     date_trunc decimal else extract floor gen_random_uuid greatest if ifnull in is json_extract \
     json_unquote json_valid json_value jsonb_typeof least left length localtimestamp lower ltrim md5 mod \
     not now nullif numeric octet_length or random replace right round rtrim substr substring then \
-    timestamp timezone to_tsvector trim upper uuid uuid_extract_timestamp uuid_extract_version uuidv4 uuidv7 when";
+    timestamp timezone to_tsvector trim upper uuid uuid_extract_timestamp uuid_extract_version uuidv4 uuidv7 when \
+    clock_timestamp current_time json_array json_object localtime";
 
 /// The words of which SQL's and other engines' type names consist, without digits.
 const STANDARD_WORDS: &str = "BIG BIGINT BINARY BLOB BOOL BOOLEAN BYTEA CHAR CHARACTER CLOB DATE DATETIME DEC DECIMAL \
@@ -35,6 +37,15 @@ fn is_one_of(words: &str, word: &str) -> bool {
     words.split(' ').any(|known| known.eq_ignore_ascii_case(word))
 }
 
+fn is_postgres_type(token: &DdlToken) -> bool {
+    match token {
+        DdlToken::Word(word) => is_one_of(TYPES, word),
+        // Without quotes, these would mean `bit(1)` and `character(1)`.
+        DdlToken::Name(name) => name == "bit" || name == "char",
+        _ => false,
+    }
+}
+
 /// Whether an expression calls nothing but these functions, and names no type but those.
 pub(crate) fn is_harmless(tokens: &[DdlToken]) -> bool {
     tokens.iter().enumerate().all(|(at, token)| {
@@ -43,12 +54,7 @@ pub(crate) fn is_harmless(tokens: &[DdlToken]) -> bool {
         match token {
             DdlToken::Word(word) => !token.is("SELECT") && (!is_call || is_one_of(CALLS, word)),
             DdlToken::Name(_) => !is_call,
-            DdlToken::Sign("::") => match next {
-                Some(DdlToken::Word(word)) => is_one_of(TYPES, word),
-                // Without quotes it would mean `bit(1)`.
-                Some(DdlToken::Name(name)) => name == "bit",
-                _ => false,
-            },
+            DdlToken::Sign("::") => next.is_some_and(is_postgres_type),
             DdlToken::Sign(sign) => !matches!(*sign, "." | ";"),
             DdlToken::Text(_) | DdlToken::Number(_) | DdlToken::Bytes(_) => true,
         }
@@ -69,10 +75,23 @@ pub(crate) fn own_type(declared: &str, engine: Engine) -> Option<String> {
         DdlToken::Sign(sign) => ["(", ")", "[", "]", ","].contains(sign),
         DdlToken::Name(_) | DdlToken::Bytes(_) => false,
     };
-    let Some(DdlToken::Word(first)) = tokens.first() else { return None };
-    let is_known = engine != Engine::Postgres || is_one_of(TYPES, first);
+    let is_known = match tokens.first()? {
+        first if engine == Engine::Postgres => is_postgres_type(first),
+        first => matches!(first, DdlToken::Word(_)),
+    };
     let is_one = listed(&tokens).len() == 1 && tokens[1..].iter().all(is_plain);
     (is_known && is_one).then(|| written(&tokens, engine))
+}
+
+pub(super) fn are_sequence_options(options: &str) -> bool {
+    const WORDS: &str = "INCREMENT MINVALUE MAXVALUE START CACHE CYCLE AS smallint integer bigint";
+    options.split(' ').all(|word| is_one_of(WORDS, word) || word.parse::<i64>().is_ok())
+}
+
+/// Whether the values of this PostgreSQL type stand for objects, transactions or log positions of their own server.
+pub(super) fn refers_to_server(declared: &str) -> bool {
+    const REFERENCES: &str = "oid lo tid xid xid8 pg_lsn pg_snapshot txid_snapshot regclass";
+    is_one_of(REFERENCES, declared.trim_end_matches("[]"))
 }
 
 /// Whether the new column's type differs from the source's.

@@ -2,7 +2,7 @@
 
 use super::super::table::Fidelity;
 use super::super::{Column, Engine, ForeignKey, Table, Type};
-use super::allowlist::{has_lost_its_type, is_harmless};
+use super::allowlist::{has_lost_its_type, is_harmless, refers_to_server};
 use super::concession::ACTION_COLUMNS;
 use super::condition::{translated, translated_number};
 use super::constraint::reference_clause;
@@ -55,6 +55,8 @@ pub(crate) struct CarriedColumn {
     /// PostgreSQL's collation.
     pub(crate) collation: Option<String>,
     pub(crate) numbering: Numbering,
+    /// The options of its sequence in PostgreSQL.
+    pub(crate) sequence: Option<String>,
 }
 
 impl CarriedColumn {
@@ -236,6 +238,11 @@ impl<'t> Carried<'t> {
         let keeps_type = self.is_same_engine && carried.declared.is_some();
         if !keeps_type && has_lost_its_type(column, definition.engine, self.to) {
             self.lose_type(column);
+        } else if is_same_engine && refers_to_server(&column.declared) {
+            self.lost.push(format!(
+                "{}: check {}: its {} values are copied, but what they refer to in A's server may be missing or different in B",
+                table.name, column.name, column.declared
+            ));
         }
         if let Some(expression) = &own.generated {
             let sql = written(expression, self.to);
@@ -270,7 +277,12 @@ impl<'t> Carried<'t> {
                 || definition.engine == Engine::Mysql
                     && column.declared.starts_with("bigint")
                     && self.to != Engine::Sqlite;
-            carried.is_numbered = is_integer && (is_key || self.to == Engine::Postgres);
+            carried.sequence =
+                own.sequence.clone().filter(|_| is_same_engine && table.is_negotiable());
+            let lost_options = own.sequence.as_ref().filter(|_| carried.sequence.is_none());
+            let is_reversed = lost_options.is_some_and(|it| it.starts_with("INCREMENT -"));
+            carried.is_numbered =
+                is_integer && !is_reversed && (is_key || self.to == Engine::Postgres);
             carried.numbering = match self.is_same_engine {
                 true if own.is_always_numbered && is_verbatim(self.table, self.to) => {
                     Numbering::Always
@@ -281,6 +293,11 @@ impl<'t> Carried<'t> {
             if !carried.is_numbered {
                 self.lost.push(format!(
                     "{}: not carried over: the automatic numbering of {}",
+                    self.table.name, column.name
+                ));
+            } else if let Some(options) = lost_options {
+                self.lost.push(format!(
+                    "{}: not carried over: the sequence options of {} ({options})",
                     self.table.name, column.name
                 ));
             }

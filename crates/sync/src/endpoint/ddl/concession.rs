@@ -133,8 +133,8 @@ fn features(table: &Table, to: Engine) -> Vec<(&'static str, String)> {
     if to == Engine::Mysql {
         found.push(("the length of", LENGTHS));
     }
-    let definition = TableDefinition::of(table).filter(|it| it.engine == to);
-    if let Some(definition) = &definition {
+    let definition = TableDefinition::of(table);
+    if let Some(definition) = definition.as_ref().filter(|it| it.engine == to) {
         found.extend(
             table.details.iter().flat_map(|it| &it.types).map(|it| ("the type", &*it.name)),
         );
@@ -153,6 +153,9 @@ fn features(table: &Table, to: Engine) -> Vec<(&'static str, String)> {
         if definition.references.iter().flat_map(|it| &it.actions).any(|it| it.ends_with(')')) {
             found.push(("the column list in", ACTION_COLUMNS));
         }
+    }
+    // B may also lack what another engine's function is translated to.
+    if let Some(definition) = &definition {
         let of_columns =
             definition.columns.iter().flat_map(|it| it.default.iter().chain(&it.generated));
         let functions = of_columns.chain(definition.conditions()).flat_map(|it| calls(it));

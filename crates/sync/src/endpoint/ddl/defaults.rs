@@ -1,5 +1,8 @@
 //! Translates column defaults.
 
+use syncline_base::change::hex;
+
+use super::super::canon::form::{takes_bare_uuid, uuid_bytes};
 use super::super::{Column, Engine, Type};
 use super::allowlist::is_harmless;
 use super::condition::{is_date, truth};
@@ -7,6 +10,12 @@ use super::tokens::{DdlToken, closing, text, written};
 
 /// A default with more tokens is not portable.
 const LONGEST: usize = 50;
+
+/// UUIDs of version 4. MySQL's own `uuid()` can be guessed.
+const MYSQL_UUID: &str = "lower(concat(hex(random_bytes(4)), '-', hex(random_bytes(2)), '-4', left(hex(random_bytes(2)), 3), '-', \
+    hex(ascii(random_bytes(1)) & 3 | 8), left(hex(random_bytes(2)), 3), '-', hex(random_bytes(6))))";
+const SQLITE_UUID: &str = "lower(printf('%s-%s-4%.3s-%x%.3s-%s', hex(randomblob(4)), hex(randomblob(2)), hex(randomblob(2)), \
+    random() & 3 | 8, hex(randomblob(2)), hex(randomblob(6))))";
 
 /// A default.
 #[derive(Debug, PartialEq, Eq)]
@@ -93,7 +102,25 @@ fn value(default: &[DdlToken], column: &Column, from: Engine, to: Engine) -> Def
         [DdlToken::Sign("-"), DdlToken::Number(number)] => {
             literal(&format!("-{number}"), column, to)
         }
+        [DdlToken::Text(text)] if column.kind == Type::Bytes && from == Engine::Postgres => {
+            text.strip_prefix("\\x").and_then(hex::bytes).map(|bytes| blob(&bytes, to))
+        }
         [DdlToken::Text(text)] => literal(text, column, to),
+        [word, DdlToken::Sign("("), DdlToken::Sign(")")] if word.is("json_array") => {
+            literal("[]", column, to)
+        }
+        [word, DdlToken::Sign("("), DdlToken::Sign(")")] if word.is("json_object") => {
+            literal("{}", column, to)
+        }
+        // PostgreSQL's two spellings of a time in UTC, which is SQLite's clock.
+        [clock @ .., _, _, word, DdlToken::Text(zone), DdlToken::Sign("::"), _]
+        | [word, _, DdlToken::Text(zone), DdlToken::Sign("::"), _, _, clock @ .., _]
+            if (word.is("ZONE") || word.is("timezone"))
+                && zone.eq_ignore_ascii_case("UTC")
+                && matches!(column.kind, Type::Timestamp { .. } | Type::Date) =>
+        {
+            return value(clock, column, Engine::Sqlite, to);
+        }
         [word] if word.is("TRUE") => literal("1", column, to),
         [word] if word.is("FALSE") => literal("0", column, to),
         [DdlToken::Word(function), rest @ ..] => {
@@ -123,7 +150,9 @@ fn without_type(default: &[DdlToken]) -> Option<&[DdlToken]> {
 /// A number or a text for a column of this kind.
 fn literal(written: &str, column: &Column, to: Engine) -> Option<DefaultValue> {
     let fits = column.size.is_none_or(|size| written.chars().count() <= size as usize);
-    let is_moment = || match written.split_at_checked(10) {
+    // Our sessions print instants in UTC.
+    let moment = written.trim_end_matches("+00");
+    let is_moment = || match moment.split_at_checked(10) {
         Some((date, "")) => is_date(date),
         Some((date, time)) => is_date(date) && is_time(time),
         None => false,
@@ -142,7 +171,19 @@ fn literal(written: &str, column: &Column, to: Engine) -> Option<DefaultValue> {
         Type::Text { .. } if fits => text(written, to),
         Type::Date if is_date(written) => text(written, to),
         Type::Time { .. } if is_time(&format!(" {written}")) => text(written, to),
-        Type::Timestamp { .. } if is_moment() => text(written, to),
+        Type::Timestamptz { .. } if to == Engine::Postgres && is_moment() => {
+            text(&format!("{moment} +00"), to)
+        }
+        Type::Timestamp { .. } | Type::Timestamptz { .. } if is_moment() => text(moment, to),
+        Type::Uuid => match uuid_bytes(written)? {
+            bytes if to == Engine::Mysql && column.size == Some(16) => {
+                return Some(blob(&bytes, to));
+            }
+            bytes if to == Engine::Postgres || takes_bare_uuid(column.size) => {
+                text(&hex::text(&bytes), to)
+            }
+            _ => text(written, to),
+        },
         Type::Json if serde_json::from_str::<serde_json::Value>(written).is_ok() => {
             text(written, to)
         }
@@ -151,13 +192,28 @@ fn literal(written: &str, column: &Column, to: Engine) -> Option<DefaultValue> {
     Some(DefaultValue::Literal(sql))
 }
 
-/// ` HH:MM:SS`
+/// No literal, because the servers print bytes in forms that cannot be compared.
+fn blob(bytes: &[u8], to: Engine) -> DefaultValue {
+    let digits = hex::text(bytes);
+    DefaultValue::Expression(match to {
+        Engine::Postgres => format!("decode('{digits}', 'hex')"),
+        Engine::Mysql | Engine::Sqlite => format!("X'{digits}'"),
+    })
+}
+
+/// ` HH:MM:SS[.ffffff]`
 fn is_time(text: &str) -> bool {
+    let (text, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let digits = |range| text.get(range).and_then(|part: &str| part.parse::<u8>().ok());
     let is_there = [(1..3, 24), (4..6, 60), (7..9, 60)]
         .into_iter()
         .all(|(range, end)| digits(range).is_some_and(|n| n < end));
-    text.len() == 9 && is_there && text.as_bytes()[3] == b':' && text.as_bytes()[6] == b':'
+    let is_fraction = fraction.len() <= 6 && fraction.bytes().all(|it| it.is_ascii_digit());
+    text.len() == 9
+        && is_fraction
+        && is_there
+        && text.as_bytes()[3] == b':'
+        && text.as_bytes()[6] == b':'
 }
 
 /// The moment in which a row is written, or a new UUID. Local time stays local, and UTC stays UTC.
@@ -192,8 +248,11 @@ fn computed(
             | "utc_timestamp"
             | "transaction_timestamp"
             | "statement_timestamp"
+            | "clock_timestamp"
     );
     let is_today = matches!(function, "current_date" | "curdate" | "date" | "utc_date");
+    let is_clock =
+        matches!(function, "localtime" | "current_time" | "curtime" | "time" | "utc_time");
     let (now, today) = match (to, is_local) {
         (Engine::Sqlite, true) => ("datetime('now', 'localtime')", "date('now', 'localtime')"),
         (Engine::Sqlite, false) => ("CURRENT_TIMESTAMP", "CURRENT_DATE"),
@@ -205,12 +264,15 @@ fn computed(
         (Engine::Mysql, false) => ("utc_timestamp", "utc_date()"),
     };
     let sql = match (column.kind, to) {
-        (Type::Uuid, Engine::Postgres)
-            if matches!(function, "uuid" | "gen_random_uuid" | "uuid_generate_v4") =>
-        {
-            "gen_random_uuid()".to_owned()
+        _ if matches!(function, "uuid" | "gen_random_uuid" | "uuid_generate_v4" | "uuidv4") => {
+            new_uuid(column, to)?
         }
-        (Type::Date, _) if is_today => today.into(),
+        (Type::Date, _) if is_today || is_now => today.into(),
+        (Type::Time { digits }, _) if is_clock || is_now => match to {
+            Engine::Sqlite => format!("time({now})"),
+            Engine::Postgres => format!("({now})::time"),
+            Engine::Mysql => format!("cast({now}({digits}) AS time({digits}))"),
+        },
         _ if !is_now => return None,
         (Type::Timestamptz { .. }, Engine::Postgres) => "CURRENT_TIMESTAMP".into(),
         (Type::Timestamp { digits } | Type::Timestamptz { digits }, Engine::Mysql) => {
@@ -223,4 +285,24 @@ fn computed(
         _ => return None,
     };
     Some(DefaultValue::Expression(sql))
+}
+
+/// A random UUID, in the form in which the column stores one.
+fn new_uuid(column: &Column, to: Engine) -> Option<String> {
+    let sql = match to {
+        Engine::Postgres if column.kind == Type::Uuid => return Some("gen_random_uuid()".into()),
+        Engine::Postgres => "gen_random_uuid()::text",
+        Engine::Mysql => MYSQL_UUID,
+        Engine::Sqlite => SQLITE_UUID,
+    };
+    let digits = format!("replace({sql}, '-', '')");
+    match (column.kind, column.size) {
+        (Type::Uuid | Type::Bytes, Some(16)) if to == Engine::Mysql => {
+            Some(format!("unhex({digits})"))
+        }
+        (Type::Uuid | Type::Text { .. }, size) => {
+            Some(if takes_bare_uuid(size) { digits } else { sql.into() })
+        }
+        _ => None,
+    }
 }

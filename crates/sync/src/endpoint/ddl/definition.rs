@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::table::Fidelity;
 use super::super::{Column, Engine, Table, Type};
+use super::allowlist::are_sequence_options;
 use super::tokens::{self, DdlToken, closing, has_words, listed};
 
 /// What [`Table::made_by`] begins with if PostgreSQL's catalogue told it.
@@ -50,6 +51,8 @@ pub(super) struct ColumnDefinition {
     pub is_numbered: bool,
     /// An identity column that takes no value from an INSERT.
     pub is_always_numbered: bool,
+    /// The options of PostgreSQL's sequence, beginning with INCREMENT, unless they are the default ones.
+    pub sequence: Option<String>,
     pub generated: Option<Vec<DdlToken>>,
     /// A generated column that is computed when it is read.
     pub is_virtual: bool,
@@ -300,6 +303,11 @@ impl ColumnDefinition {
                 self.collation = item.next().and_then(DdlToken::name).map(String::from);
             }
             _ if token.is("AS") && item.follows("ALWAYS") => self.is_always_numbered = true,
+            _ if token.is("SEQUENCE") && engine == Engine::Postgres => {
+                if let Some(DdlToken::Text(options)) = item.peek() {
+                    self.sequence = Some(options.clone()).filter(|it| are_sequence_options(it));
+                }
+            }
             _ if token.is("VIRTUAL") => self.is_virtual = true,
             _ if token.is("INVISIBLE") => self.is_invisible = engine == Engine::Mysql,
             _ if token.is("ON") && engine == Engine::Mysql => {

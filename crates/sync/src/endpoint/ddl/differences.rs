@@ -509,7 +509,11 @@ fn respelled(token: &DdlToken, column: &Column) -> DdlToken {
     DdlToken::Text(match column.kind {
         Type::Timestamp { .. } | Type::Timestamptz { .. } | Type::Time { .. } => {
             let time = value.trim_end_matches("+00");
-            let time = time.trim_end_matches('0').strip_suffix('.').unwrap_or(time);
+            let time = if time.contains('.') {
+                time.trim_end_matches('0').trim_end_matches('.')
+            } else {
+                time
+            };
             time.trim_end_matches(" 00:00:00").to_owned()
         }
         Type::Json => value.parse::<serde_json::Value>().map_or(value.clone(), |it| it.to_string()),
@@ -526,6 +530,7 @@ fn normalized(tokens: &[DdlToken], engine: Engine) -> Vec<DdlToken> {
     let normalize = |token: &DdlToken| match token {
         DdlToken::Sign("(" | ")") if engine == Engine::Mysql => None,
         DdlToken::Word(word) if engine == Engine::Mysql && word.starts_with('_') => None,
+        _ if token.is("now") => Some(DdlToken::Word("current_timestamp".into())),
         DdlToken::Word(word) | DdlToken::Name(word) => Some(DdlToken::Word(word.to_lowercase())),
         _ => Some(token.clone()),
     };

@@ -243,7 +243,7 @@ fn lost_in_translation(table: &Table, carried: &Carried<'_>, to: Engine) -> Vec<
     if !(carried.is_same_engine && to == Engine::Mysql) {
         features.extend(case_insensitive_keys(table));
         features.extend(listed("the case-insensitive collation of", table, |c| {
-            c.declared.ends_with("_ci")
+            c.folds_case && c.declared.ends_with("_ci")
         }));
     }
     features

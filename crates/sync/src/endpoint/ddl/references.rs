@@ -21,8 +21,8 @@ pub(crate) fn resolve_references(tables: &mut [Table], existing: &[Table], to: E
                 if source_engine(&child) == Some(Engine::Sqlite) && to != Engine::Sqlite {
                     adopt_types(&key, &mut child, parent);
                 }
-                if source_engine(&child) == Some(Engine::Postgres) && to == Engine::Mysql {
-                    adopt_widths(&key, &mut child, parent);
+                if to == Engine::Mysql {
+                    adopt_declarations(&key, &mut child, parent);
                 }
             }
             child.foreign_keys.push(key);
@@ -101,16 +101,21 @@ fn adopt_types(key: &ForeignKey, child: &mut Table, parent: &Table) {
     }
 }
 
-/// MySQL requires a referring integer to be exactly as wide as its parent.
-fn adopt_widths(key: &ForeignKey, child: &mut Table, parent: &Table) {
+/// MySQL requires a referring integer to be exactly as wide as its parent, and a UUID to be stored in the same way.
+fn adopt_declarations(key: &ForeignKey, child: &mut Table, parent: &Table) {
+    let from = source_engine(child);
     for (name, parent_name) in key.columns.iter().zip(&key.parent_columns) {
-        let referenced = parent.column(parent_name).filter(|column| column.kind == Type::Integer);
-        let column = child
-            .columns
-            .iter_mut()
-            .find(|column| column.name == *name && column.kind == Type::Integer);
-        if let Some((column, referenced)) = column.zip(referenced) {
+        let column = child.columns.iter_mut().find(|column| column.name == *name);
+        let Some((column, referenced)) = column.zip(parent.column(parent_name)) else { continue };
+        let must_match = match column.kind {
+            Type::Integer => from == Some(Engine::Postgres) && referenced.kind == Type::Integer,
+            Type::Uuid => true,
+            // In SQLite, a column of any type may refer to a UUID, which B's parent has as text.
+            _ => from == Some(Engine::Sqlite) && referenced.declared.contains(" COLLATE "),
+        };
+        if must_match {
             column.declared.clone_from(&referenced.declared);
+            column.size = referenced.size;
         }
     }
 }

@@ -29,6 +29,7 @@ pub(crate) fn widen(table: &mut Table) {
         if from == Some(Engine::Mysql) && column.declared == "tinyint(1)" {
             column.kind = Type::Integer;
         }
+        column.size = column.size.filter(|_| column.kind != Type::Uuid);
         let is_custom = from == Some(Engine::Sqlite) && !is_standard(&column.declared);
         if is_custom && !matches!(column.kind, Type::Bytes | Type::Json) {
             column.kind = Type::Text { padded: false };

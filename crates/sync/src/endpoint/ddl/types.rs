@@ -7,7 +7,7 @@ use super::definition::{is_unsigned, source_engine};
 use super::tokens::{DdlToken, calls, name, table_name, text, tokenize, written};
 
 /// The extensions that come with PostgreSQL, and that any owner of a database may create.
-const EXTENSIONS: [&str; 3] = ["citext", "hstore", "ltree"];
+const EXTENSIONS: [&str; 4] = ["citext", "hstore", "lo", "ltree"];
 
 fn first_word(column: &Column) -> &str {
     column.declared.split(['(', ' ']).next().unwrap_or_default()
@@ -104,7 +104,8 @@ fn create_statement(table: &Table, user_type: &UserType) -> Option<String> {
 
 /// The table's types that B must already have.
 pub(crate) fn required_types(table: &Table) -> impl Iterator<Item = &str> {
-    carried(table).filter(|it| create_statement(table, it).is_none()).map(|it| &*it.name)
+    let required = carried(table).filter(|it| create_statement(table, it).is_none());
+    required.map(|it| &*it.name).filter(|name| !name.starts_with("pg_catalog."))
 }
 
 /// For each user-defined type of the table: the schema that it is created in, if that is not the default one, and a

@@ -73,7 +73,7 @@ fn definition(
 fn own_declaration(column: &Column, table: &Table, dialect: Dialect) -> Option<String> {
     let parts = Declared::of(&column.declared);
     let head = column.declared.split(" COLLATE ").next()?;
-    let is_known = table.keeps(parts.word)
+    let is_known = table.keeps(parts.word) && parts.word != "uuid"
         || parts.is_integer()
         || parts.is_text()
         || parts.holds_bytes()
@@ -130,9 +130,10 @@ fn written(column: &Column, in_key: Option<u32>, dialect: Dialect) -> String {
         Type::Timestamp { digits } | Type::Timestamptz { digits } => format!("DATETIME({digits})"),
         Type::Date => "DATE".into(),
         Type::Time { digits } => format!("TIME({digits})"),
+        Type::Uuid if column.size == Some(16) => "BINARY(16)".into(),
         Type::Uuid if dialect.has_uuid => "UUID".into(),
         Type::Uuid if takes_bare_uuid(column.size) => "CHAR(32)".into(),
-        Type::Uuid => "BINARY(16)".into(),
+        Type::Uuid => "CHAR(36) CHARACTER SET ascii COLLATE ascii_general_ci".into(),
         Type::Json | Type::Document { .. } => "JSON".into(),
     }
 }
@@ -218,6 +219,8 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
     let own = carried.is_same_engine.then_some(table);
     let type_of = |(column, of_it): (&Column, _)| {
         let of_keys = keys().filter(|key| key.contains(&column.name));
+        // Only a type that a referring column has taken from B's parent has a collation in any other source.
+        let own = own.or(column.declared.contains(" COLLATE ").then_some(table));
         type_of(column, of_it, of_keys.map(|key| longest_in_key(table, key)).min(), own, dialect)
     };
     let mut types = Vec::from_iter(carried.columns().map(type_of));

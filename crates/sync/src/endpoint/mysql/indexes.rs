@@ -12,8 +12,8 @@ use crate::endpoint::{Column, Table, Type};
 
 /// The longest index entry has 3072 bytes, and a character up to four.
 const ENTRY_CHARACTERS: u32 = 3072 / 4;
-/// A number or a time needs no more space than this many characters.
-const FIXED_CHARACTERS: u32 = 8;
+/// A number, a time or a UUID needs no more space than this many characters.
+const FIXED_CHARACTERS: u32 = 9;
 /// The prefix that is indexed if a whole value does not fit.
 const MAX_PREFIX_CHARACTERS: u32 = 255;
 

@@ -269,6 +269,14 @@ fn table_statements(table: &Table) -> Vec<String> {
     let mut statements = vec![format!("CREATE TABLE {name} (\n  {}\n)", parts.join(",\n  "))];
     statements.extend(unique_indexes);
     statements.extend(changes.iter().map(|change| format!("ALTER TABLE {name} {change}")));
+    for (column, of_it) in carried.columns().filter(|(_, of_it)| of_it.is_numbered) {
+        let Some(options) = &of_it.sequence else { continue };
+        // The server has chosen the sequence's name.
+        let sequence = format!("pg_get_serial_sequence({}, {})", quote(&name), quote(&column.name));
+        let body =
+            format!("BEGIN EXECUTE 'ALTER SEQUENCE ' || {sequence} || ' {options} RESTART'; END");
+        statements.push(format!("DO {}", quote(&body)));
+    }
     statements
 }
 

@@ -10,7 +10,7 @@ use super::session::SyncSession;
 use crate::endpoint::table::{Index, IndexColumn, TableDetails, Trigger, TypeDefinition, UserType};
 
 /// Each query returns a table's OID and the description of one feature.
-const UNSUPPORTED: [&str; 17] = [
+const UNSUPPORTED: [&str; 16] = [
     "SELECT inhrelid, 'INHERITS (' || inhparent::regclass || ')' FROM pg_inherits",
     "SELECT partrelid, 'PARTITION BY ' || pg_get_partkeydef(partrelid) FROM pg_partitioned_table",
     "SELECT pg_partition_root(indrelid)::oid, 'the partition-level index ' || c.relname FROM pg_index \
@@ -27,8 +27,6 @@ const UNSUPPORTED: [&str; 17] = [
     "SELECT indrelid, 'INCLUDE or DESC of ' || indexrelid::regclass FROM pg_index WHERE indisunique AND indpred IS NULL \
         AND indexprs IS NULL AND (indnatts > indnkeyatts OR NOT indoption::int2[] <@ '{0}')",
     "SELECT conrelid, 'NO INHERIT of ' || conname FROM pg_constraint WHERE contype = 'c' AND connoinherit",
-    "SELECT refobjid, 'the descending order of the sequence ' || seqrelid::regclass FROM pg_sequence \
-        JOIN pg_depend ON objid = seqrelid AND classid = 'pg_class'::regclass AND deptype IN ('a', 'i') WHERE seqincrement < 0",
     "SELECT oid, 'UNLOGGED' FROM pg_class WHERE relpersistence = 'u'",
     "SELECT ev_class, 'the rule ' || rulename FROM pg_rewrite",
     "SELECT attrelid, 'GENERATED ALWAYS of ' || attname FROM pg_attribute WHERE attidentity = 'a' AND NOT attisdropped",
@@ -142,11 +140,12 @@ fn policies(oids: &str) -> String {
     )
 }
 
-/// The user-defined types that the tables' columns or their arrays' elements have.
+/// The user-defined types that the tables' columns or their arrays' elements have. The domain `lo` comes with its
+/// extension. Built-in types whose values are names, such as `regclass`, count too, because B may refuse their defaults.
 fn user_types(oids: &str) -> String {
     format!(
         "SELECT DISTINCT a.attrelid, concat(nullif(n.nspname, current_schema()) || '.', t.typname), \
-            format_type(t.oid, -1), t.typtype::text, \
+            format_type(t.oid, -1), CASE WHEN t.typname = 'lo' AND t.typbasetype = 'oid'::regtype THEN '' ELSE t.typtype::text END, \
             ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder), \
             format_type(t.typbasetype, t.typtypmod), \
             concat_ws(' ', 'DEFAULT (' || t.typdefault || ')', CASE WHEN t.typnotnull THEN 'NOT NULL' END, \
@@ -155,7 +154,8 @@ fn user_types(oids: &str) -> String {
          FROM pg_attribute a JOIN pg_type t ON a.atttypid IN (t.oid, t.typarray) \
          JOIN pg_namespace n ON n.oid = t.typnamespace \
          WHERE a.attrelid IN ({oids}) AND a.attnum > 0 AND NOT a.attisdropped \
-            AND (t.typtype <> 'b' OR t.typcategory <> 'A') AND n.nspname NOT IN ('pg_catalog', 'information_schema') \
+            AND (t.typtype <> 'b' OR t.typcategory <> 'A') \
+            AND (n.nspname NOT IN ('pg_catalog', 'information_schema') OR t.typname ~ '^(reg|aclitem)') \
          ORDER BY 1, 2"
     )
 }

@@ -18,19 +18,24 @@ const TEXT: i64 = 4;
 const BLOB: i64 = 8;
 
 pub(super) fn with_held_types(connection: &Connection, table: Table) -> Result<Table> {
-    without_exceeded_lengths(connection, with_own_names_resolved(connection, table)?)
+    with_held_lengths(connection, with_own_names_resolved(connection, table)?)
 }
 
-/// SQLite does not enforce the length in `VARCHAR(3)`.
-fn without_exceeded_lengths(connection: &Connection, mut table: Table) -> Result<Table> {
+/// SQLite does not enforce the length in `VARCHAR(3)`. The length of a UUID tells whether the application uses bytes, digits
+/// alone, or hyphens too.
+fn with_held_lengths(connection: &Connection, mut table: Table) -> Result<Table> {
     let mut limited: Vec<&mut Column> = table.columns.iter_mut().collect();
     limited.retain(|column| {
-        !column.generated && column.size.is_some() && matches!(column.kind, Type::Text { .. })
+        let has_limit = column.size.is_some() && matches!(column.kind, Type::Text { .. });
+        !column.generated && (has_limit || column.kind == Type::Uuid)
     });
     let longest = |column: &&mut Column| format!("max(length({}))", quoted(&column.name));
     let lengths = aggregates(connection, &table.name, limited.iter().map(longest).collect())?;
     for (column, length) in limited.into_iter().zip(lengths) {
-        column.size = column.size.filter(|size| length <= i64::from(*size));
+        column.size = match column.kind {
+            Type::Uuid => u32::try_from(length).ok(),
+            _ => column.size.filter(|size| length <= i64::from(*size)),
+        };
     }
     Ok(table)
 }
@@ -77,7 +82,9 @@ fn held_type(column: &Column, classes: i64) -> Option<Type> {
     match classes {
         0 => None,
         _ if classes & BLOB != 0 => Some(Type::Bytes),
-        _ if is_untyped || column.declared.eq_ignore_ascii_case("JSONB") => None,
+        _ if column.declared.eq_ignore_ascii_case("JSONB") => None,
+        REAL if is_untyped => Some(Type::Real { single: false }),
+        _ if classes & TEXT != 0 && is_untyped => None,
         _ if classes & TEXT != 0 => Some(Type::Text { padded: false }),
         _ if matches!(column.kind, Type::Real { .. } | Type::Decimal { .. }) => None,
         INTEGER => Some(Type::Integer),
