@@ -3,7 +3,6 @@
 use super::super::table::Fidelity;
 use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::allowlist::{has_lost_its_type, is_harmless, refers_to_server};
-use super::concession::ACTION_COLUMNS;
 use super::condition::{translated, translated_number};
 use super::constraint::reference_clause;
 use super::defaults::{DefaultOutcome, DefaultValue, default_for};
@@ -515,6 +514,9 @@ pub(super) fn is_json_check(check: &[DdlToken]) -> bool {
 pub(super) fn is_next_number(default: &[DdlToken]) -> bool {
     matches!(default, [word, ..] | [DdlToken::Sign("("), word, ..] if word.is("nextval"))
 }
+
+/// The feature that PostgreSQL refuses before version 15.
+pub(super) const ACTION_COLUMNS: &str = "ON DELETE";
 
 /// The feature that a generated column is. B may refuse a function there that it accepts elsewhere.
 pub(super) fn generated_column(name: &str) -> String {

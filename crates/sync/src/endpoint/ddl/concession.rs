@@ -8,7 +8,7 @@ use syncline_base::error::{Error, Kind};
 
 use super::super::table::Fidelity;
 use super::super::{Engine, ForeignKey, Table};
-use super::carried::generated_column;
+use super::carried::{ACTION_COLUMNS, generated_column};
 use super::fidelity::constraint_names;
 use super::names::refusal_of;
 use super::omissions::foreign_key;
@@ -17,9 +17,6 @@ use super::{TableDefinition, parent_of, refers_to_key};
 
 /// The feature that MySQL refuses if a row could be too large.
 pub(crate) const LENGTHS: &str = "the widest text columns";
-
-/// The feature that PostgreSQL refuses before version 15.
-pub(super) const ACTION_COLUMNS: &str = "ON DELETE";
 
 pub(crate) fn is_refusal(error: &Error) -> bool {
     matches!(error.kind(), Kind::Invalid | Kind::Forbidden | Kind::Behind)

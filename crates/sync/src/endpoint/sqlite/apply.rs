@@ -98,7 +98,7 @@ fn write_batch(
             KeyLookup::new(transaction, batch.plan, spelling.of_key(batch.plan), scans)?;
         // Deletes come first: a row that is put may need a unique value of one that goes.
         delete(transaction, batch, &mut lookup, &mut applied)?;
-        put(transaction, batch, &mut lookup, &spelling, strategy, conflict, &mut applied)?;
+        put(transaction, batch, &mut lookup, &spelling, (strategy, conflict), &mut applied)?;
         triggers.remove(transaction)?;
     }
     keep_state(transaction, batch.state)?;
@@ -122,8 +122,7 @@ fn put(
     &Batch { plan, puts, .. }: &Batch<'_>,
     lookup: &mut KeyLookup<'_>,
     spelling: &Spelling,
-    strategy: SqliteStrategy,
-    conflict: &str,
+    (strategy, conflict): (SqliteStrategy, &str),
     applied: &mut Applied,
 ) -> Result<(), WriteError> {
     let insert = RowWriter::new(plan, insert_sql(plan, &plan.names(), conflict));
