@@ -246,3 +246,31 @@ def test_a_swap_is_refused_under_another_address_and_from_a_centre(scene):
     scene.run("sync", site, centre, *SITE)
     assert "SYNC_REVERSED" in scene.run("sync", centre, site, "--create", code=2).stderr
     assert site.tables() == ["orders"]
+
+
+@each("limit", "own_limit", "filter", "move")
+def test_a_stop_outlasts_other_options_and_a_move(scene, change):
+    a, b = scene.database("postgres", table("invoices", 5000), table("orders", 400)), scene.database("sqlite")
+    scene.run("sync", a, b, *SITE)
+    a.sql("DELETE FROM orders")
+    scene.run("sync", a, b, *SITE, code=4)
+    a.sql("INSERT INTO orders SELECT i, i, 0 FROM generate_series(1, 400) i")
+    flags = {
+        "limit": ["--max-delete=10%"],
+        "own_limit": ["--max-delete=orders=10%"],
+        "filter": ["--where=invoices:id>0"],
+    }
+    if change == "move":
+        scene.run("sites", b, "--site", "site=north", "--release")
+        a = scene.database("postgres", table("invoices", 5000), table("orders", 400), "UPDATE orders SET price = 0")
+    for _ in range(2):
+        scene.run("sync", a, b, *SITE, *flags.get(change, []), code=4)
+    assert count(b, "orders WHERE price = 25") == 400
+
+
+def test_a_table_that_returns_with_other_rows_waits(scene):
+    a, b, sync = loaded_site(scene, "--follow", table("orders", 400))
+    a.sql("DROP TABLE orders")
+    sync.wait_for("MISSING_TABLE")
+    a.sql(f"BEGIN; {table('orders', 400)}; UPDATE orders SET price = 0; COMMIT")
+    wait_question(scene, b, orders=(0, 400))

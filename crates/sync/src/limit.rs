@@ -117,7 +117,11 @@ impl Case<'_> {
     fn exceeded_limit(&self) -> Option<MaxDelete> {
         let is_allowed = match self.approved {
             Some(approved) => self.limit.tolerates(approved, self.deletes, self.rows),
-            None => self.is_judged_by_size() || !self.limit.may_stop(self.deletes, self.rows),
+            None if self.is_judged_by_size() => true,
+            None => {
+                !self.limit.may_stop(self.deletes, self.rows)
+                    && !self.limit.may_stop(self.lost_rows(), self.old_rows())
+            }
         };
         match self.limit {
             _ if is_allowed => None,

@@ -98,7 +98,8 @@ pub(crate) fn load(
     // A table that can no longer be synced may hide that its rows are gone.
     let is_lost =
         |table: &String| !guard.unsyncable.contains(table) && writing.sources.has_own(table);
-    guard.is_table_missing =
+    // A table that returns may be a new one, so the doubt lasts until a round has passed the guard.
+    guard.is_table_missing |=
         !writing.sources.missing.is_empty() || pauses.unsyncable().iter().any(is_lost);
     Ok(())
 }
@@ -125,9 +126,15 @@ pub(crate) fn verdict(
     let judged = |writing: &WriteContext<'_>| {
         let guard = &writing.memory.guard;
         let is_unjudged = |it: &Changes<'_>| it.is_partial && guard.is_stopped(it.pair.name());
+        // The sizes belong to A's address, so a site that has moved has left its stops behind.
+        let is_taken_over = |it: &Changes<'_>| {
+            !guard.sizes.by_table.contains_key(it.pair.name())
+                && writing.sources.has_own(&it.pair.b.name)
+        };
         let circumstances = Circumstances {
             paused_rows: guard.paused.iter().map(|table| guard.last_rows(table)).sum(),
             is_suspect: guard.is_table_missing
+                || guard.may_have_moved && tables.iter().any(is_taken_over)
                 || guard.paused.iter().any(|table| guard.is_stopped(table))
                 || tables.iter().any(is_unjudged),
             now: now(),
@@ -251,7 +258,7 @@ fn store_stops(
             let deletes = case.size.stopped.map_or(0, |it| it.deletes).max(case.deletes);
             Some(StoppedSize { rows: case.old_rows(), deletes, all_rows })
         } else {
-            case.size.stopped.filter(|_| table.is_partial && !is_confirmed)
+            case.size.stopped.filter(|_| has_stop || table.is_partial && !is_confirmed)
         };
         if stopped != case.size.stopped {
             let mut size = case.size.clone();
@@ -303,7 +310,7 @@ pub(crate) fn record_sizes(
 }
 
 fn refusal(b: &dyn Endpoint, table: &Changes<'_>, stop: Stop, writing: &WriteContext<'_>) -> Error {
-    const LOST: &str = "A has lost rows or a table, and";
+    const LOST: &str = "A may be the wrong database, and";
     let (case, options) = (table.case(writing), writing.options);
     let at_least = if table.is_partial { "at least " } else { "" };
     let share = |part, rows| format!("{at_least}{part} of {rows} rows of {}", table.pair.name());
@@ -313,10 +320,7 @@ fn refusal(b: &dyn Endpoint, table: &Changes<'_>, stop: Stop, writing: &WriteCon
         false => format!("{LOST} {lost} would be deleted or overwritten"),
     };
     let what = match stop {
-        Stop::OverLimit(limit) => format!(
-            "{} would be deleted, more than --max-delete {limit}",
-            share(case.deletes, case.rows)
-        ),
+        Stop::OverLimit(limit) => format!("{lost}, more than --max-delete {limit}"),
         Stop::WrongDatabase => format!("{lost}, and B would lose over a fifth of all its rows"),
         Stop::Shrinks => format!("{lost}, which leaves less than half of the table"),
         Stop::Overwrites => {

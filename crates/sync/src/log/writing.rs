@@ -87,7 +87,10 @@ impl<'t> RoundWriter<'_, 't, '_> {
             self.states.unsaved.extend(fragile);
             test_hooks::pause("written");
         }
-        let is_loaded = |job: &TableJob<'_>| self.states[places[job.at]].compared_at.is_some();
+        let is_loaded = |job: &TableJob<'_>| {
+            let state = &self.states[places[job.at]];
+            state.compared_at.is_some() && state.guarded.updates == 0
+        };
         after.extend(record_sizes(self.b, &jobs, is_loaded, self.writing)?);
         for ((at, job), cause) in places.into_iter().zip(jobs).zip(causes) {
             self.record_hidden_writes(at, &job)?;

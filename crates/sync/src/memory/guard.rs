@@ -14,6 +14,8 @@ pub(crate) struct GuardMemory {
     pub paused: Vec<String>,
     /// A lacks a table that it used to have, or has one that can no longer be synced.
     pub is_table_missing: bool,
+    /// The centre demands a comparison, as it does when the site has a new owner.
+    pub may_have_moved: bool,
     /// The tables that could not be synced when the guard last let a round pass. They do not count as missing.
     pub unsyncable: Vec<String>,
     /// The changes that wait after the last round. A site reports them to its centre.

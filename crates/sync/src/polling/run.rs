@@ -231,12 +231,15 @@ impl Run<'_> {
             let kept = writing.keep.load(sides.b, ordered[at])?;
             jobs.push(TableJob::new(&ordered, at, kept, sides.b.engine()));
         }
-        for (table, cause) in filled::conflicts(sides, &pairs.pairs, writing)? {
-            pauses.refuse(&table, cause)?;
-        }
-        pauses.restart_if_paused(&jobs)?;
         pauses.apply(&mut jobs);
         source_check::load(sides, &mut jobs, &pairs.only_b, writing)?;
+        // A new site has filled no column yet, which saves it a round trip.
+        if !writing.sources.entries.is_empty() {
+            for (table, cause) in filled::conflicts(sides, &pairs.pairs, writing)? {
+                pauses.refuse(&table, cause)?;
+            }
+            pauses.restart_if_paused(&jobs)?;
+        }
         deletes::load(sides.b, pauses, writing)?;
         guard::prepare(sides.b, &mut jobs, writing)?;
         let counters = counters::read(sides, &pairs.pairs, writing)?;
@@ -263,7 +266,7 @@ impl Run<'_> {
         counters::catch_up(sides.b, counters, &pairs.pairs, writing)?;
         indexes::build(sides.b, &pairs.pairs, writing)?;
         if !options.dry_run {
-            let is_loaded = |job: &TableJob<'_>| job.outcome.skipped.is_none();
+            let is_loaded = |job: &TableJob<'_>| !job.has_unwritten_rows();
             let mut entries = deletes::record_sizes(sides.b, &jobs, is_loaded, writing)?;
             entries.extend(filled::update(sides.b, &pairs.pairs, writing)?);
             writing.save_if_allowed(sides.b, &entries, deletes::UNRECORDED)?;

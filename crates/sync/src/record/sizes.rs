@@ -67,6 +67,7 @@ fn is_recent(day: u64, now: u64) -> bool {
 #[derive(Default)]
 pub(crate) struct Sizes {
     prefix: String,
+    filters: Vec<(String, String)>,
     pub by_table: HashMap<String, TableSize>,
     /// The tables whose entry has a stop.
     pub stopped: BTreeSet<String>,
@@ -74,14 +75,22 @@ pub(crate) struct Sizes {
 
 impl Sizes {
     pub fn load(b: &mut dyn Endpoint, keep: &StateStore, selection: &Selection) -> Result<Sizes> {
-        // Other conditions select other rows.
-        let filters = xxh3_64(as_text(&selection.filters)?.as_bytes()) as u32;
-        let prefix = format!("{}/size/{filters:x}/", keep.prefix);
-        let mut sizes = Sizes { prefix, ..Sizes::default() };
+        let prefix = format!("{}/size/", keep.prefix);
+        let mut sizes = Sizes { prefix, filters: selection.filters.clone(), ..Sizes::default() };
         for (name, text) in keep.entries(b, &sizes.prefix)? {
-            sizes.set(&name[sizes.prefix.len()..], parse(&text)?)?;
+            let table = name[sizes.prefix.len()..].split_once('/').map_or("", |it| it.1);
+            if name == sizes.name(table)? {
+                sizes.set(table, parse(&text)?)?;
+            }
         }
         Ok(sizes)
+    }
+
+    /// Other conditions on the table select other rows, which have another entry.
+    fn name(&self, table: &str) -> Result<String> {
+        let own = self.filters.iter().filter(|(name, _)| name.eq_ignore_ascii_case(table));
+        let hash = xxh3_64(as_text(&Vec::from_iter(own))?.as_bytes()) as u16;
+        Ok(format!("{}{hash:x}/{table}", self.prefix))
     }
 
     pub fn of(&self, table: &str) -> &TableSize {
@@ -91,7 +100,7 @@ impl Sizes {
 
     /// Returns the entry to store.
     pub fn set(&mut self, table: &str, size: TableSize) -> Result<(String, Option<String>)> {
-        let entry = (format!("{}{table}", self.prefix), Some(as_text(&size)?));
+        let entry = (self.name(table)?, Some(as_text(&size)?));
         match size.stopped {
             Some(_) => self.stopped.insert(table.to_owned()),
             None => self.stopped.remove(table),

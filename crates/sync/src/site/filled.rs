@@ -92,7 +92,10 @@ pub(crate) fn conflicts(
     }
     // After an interrupted round, the site's own values must not count as the centre's.
     if has_new_column && conflicts.is_empty() {
-        update(sides.b, pairs, writing)?;
+        let entries = update(sides.b, pairs, writing)?;
+        if !writing.options.dry_run {
+            writing.keep.write(sides.b, pairs[0].plan_b(), &entries)?;
+        }
     }
     Ok(conflicts)
 }

@@ -130,6 +130,7 @@ impl SiteReporter {
             self.owes_comparison = granted?;
             self.has_lease = true;
             memory.guard.approved = reply.approved;
+            memory.guard.may_have_moved = self.owes_comparison;
             if self.renewal.is_none() {
                 self.renewal = self.keep_renewing(claim);
             }
