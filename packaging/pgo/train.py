@@ -104,7 +104,7 @@ class Training:
         self.run("restore", "backup", "--to", "restored.db")
         self.run("sync", "shop.db", "copy.db", "--create")
         self.run("diff", "restored.db", "copy.db", codes=(1,))
-        self.run("sync", "restored.db", "copy.db")
+        self.run("sync", "restored.db", "copy.db", "--yes")
         self.run("diff", "restored.db", "copy.db")
 
     def mirror(self) -> None:
