@@ -218,6 +218,42 @@ impl<'t> Carried<'t> {
         actions.filter(is_possible).cloned().collect()
     }
 
+    fn carry_numbering(
+        &mut self,
+        column: &Column,
+        own: &ColumnDefinition,
+        from: Engine,
+        carried: &mut CarriedColumn,
+    ) {
+        let is_key = self.table.key == [column.name.clone()];
+        // MySQL's `bigint unsigned` is described as a decimal, which SQLite cannot number.
+        let is_integer = column.kind == Type::Integer
+            || from == Engine::Mysql
+                && column.declared.starts_with("bigint")
+                && self.to != Engine::Sqlite;
+        carried.sequence =
+            own.sequence.clone().filter(|_| self.is_same_engine && self.table.is_negotiable());
+        let lost_options = own.sequence.as_ref().filter(|_| carried.sequence.is_none());
+        let is_reversed = lost_options.is_some_and(|it| it.starts_with("INCREMENT -"));
+        carried.is_numbered = is_integer && !is_reversed && (is_key || self.to == Engine::Postgres);
+        carried.numbering = match self.is_same_engine {
+            true if own.is_always_numbered && is_verbatim(self.table, self.to) => Numbering::Always,
+            true if !own.is_numbered => Numbering::Serial,
+            _ => Numbering::ByDefault,
+        };
+        if !carried.is_numbered {
+            self.lost.push(format!(
+                "{}: not carried over: the automatic numbering of {}",
+                self.table.name, column.name
+            ));
+        } else if let Some(options) = lost_options {
+            self.lost.push(format!(
+                "{}: not carried over: the sequence options of {} ({options})",
+                self.table.name, column.name
+            ));
+        }
+    }
+
     fn column_of(
         &mut self,
         column: &Column,
@@ -270,36 +306,7 @@ impl<'t> Carried<'t> {
         carried.is_touched = own.is_touched && self.is_same_engine;
         let default = own.default.as_deref().unwrap_or_default();
         if own.is_numbered || is_next_number(default) {
-            let is_key = self.table.key == [column.name.clone()];
-            // MySQL's `bigint unsigned` is described as a decimal, which SQLite cannot number.
-            let is_integer = column.kind == Type::Integer
-                || definition.engine == Engine::Mysql
-                    && column.declared.starts_with("bigint")
-                    && self.to != Engine::Sqlite;
-            carried.sequence =
-                own.sequence.clone().filter(|_| is_same_engine && table.is_negotiable());
-            let lost_options = own.sequence.as_ref().filter(|_| carried.sequence.is_none());
-            let is_reversed = lost_options.is_some_and(|it| it.starts_with("INCREMENT -"));
-            carried.is_numbered =
-                is_integer && !is_reversed && (is_key || self.to == Engine::Postgres);
-            carried.numbering = match self.is_same_engine {
-                true if own.is_always_numbered && is_verbatim(self.table, self.to) => {
-                    Numbering::Always
-                }
-                true if !own.is_numbered => Numbering::Serial,
-                _ => Numbering::ByDefault,
-            };
-            if !carried.is_numbered {
-                self.lost.push(format!(
-                    "{}: not carried over: the automatic numbering of {}",
-                    self.table.name, column.name
-                ));
-            } else if let Some(options) = lost_options {
-                self.lost.push(format!(
-                    "{}: not carried over: the sequence options of {} ({options})",
-                    self.table.name, column.name
-                ));
-            }
+            self.carry_numbering(column, own, definition.engine, &mut carried);
             return carried;
         }
         // MySQL prints bytes that are no text, and characters such as emojis, as placeholders.
