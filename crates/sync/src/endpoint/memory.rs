@@ -123,16 +123,15 @@ impl Endpoint for MemoryEndpoint {
 
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
         let mut applied = Applied::default();
-        let rows = self.rows_of(batch.plan);
         for (key, row) in batch.puts {
-            match rows.insert(key.clone(), row.clone()) {
+            match self.rows_of(batch.plan).insert(key.clone(), row.clone()) {
                 None => applied.inserted += 1,
                 Some(old) if old == *row => applied.equal += 1,
                 Some(_) => applied.updated += 1,
             }
         }
         for key in batch.deletes {
-            applied.deleted += u64::from(rows.remove(key).is_some());
+            applied.deleted += u64::from(self.rows_of(batch.plan).remove(key).is_some());
         }
         for (name, value) in batch.state {
             match value {
