@@ -16,6 +16,9 @@ use crate::sides::Sides;
 /// Fails if these changes, the first from another source, would replace B's rows. The rows of B have been counted.
 pub(crate) fn refuse_replacement(tables: &[Changes<'_>], writing: &WriteContext<'_>) -> Result<()> {
     let source = |table: &Changes<'_>| writing.sources.predecessor(table.pair);
+    if tables.iter().all(|table| source(table).is_none()) {
+        return Ok(());
+    }
     let case = |table: &Changes<'_>| match source(table) {
         Some(_) => table.case(writing),
         None => Case { deletes: 0, updates: 0, ..table.case(writing) },

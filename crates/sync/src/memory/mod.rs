@@ -1,4 +1,4 @@
-//! What a process remembers from one round to the next. None of it is needed for a correct result.
+//! What a process remembers from one round to the next.
 
 pub(crate) mod guard;
 pub(crate) mod obstacles;

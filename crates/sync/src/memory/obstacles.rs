@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 use syncline_base::backoff::Backoff;
 use syncline_base::error::Error;
 
-use crate::contention::is_contention;
-use crate::contention::is_unreadable;
+use crate::contention::{is_contention, is_unreadable};
 
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_secs(60);

@@ -80,7 +80,7 @@ impl Sizes {
         for (name, text) in keep.entries(b, &sizes.prefix)? {
             let table = name[sizes.prefix.len()..].split_once('/').map_or("", |it| it.1);
             if name == sizes.name(table)? {
-                sizes.set(table, parse(&text)?)?;
+                sizes.insert(table, parse(&text)?);
             }
         }
         Ok(sizes)
@@ -101,12 +101,16 @@ impl Sizes {
     /// Returns the entry to store.
     pub fn set(&mut self, table: &str, size: TableSize) -> Result<(String, Option<String>)> {
         let entry = (self.name(table)?, Some(as_text(&size)?));
+        self.insert(table, size);
+        Ok(entry)
+    }
+
+    fn insert(&mut self, table: &str, size: TableSize) {
         match size.stopped {
             Some(_) => self.stopped.insert(table.to_owned()),
             None => self.stopped.remove(table),
         };
         self.by_table.insert(table.to_owned(), size);
-        Ok(entry)
     }
 }
 
