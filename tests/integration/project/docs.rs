@@ -249,7 +249,7 @@ fn the_manual_stays_short() {
     let written = in_pages(&[Kind::Guide, Kind::Reference]) + in_file("README.md");
     for (what, words, limit) in [
         ("the guides", in_pages(&[Kind::Guide]), 40_000),
-        ("the hand-written pages", written, 92_500),
+        ("the hand-written pages", written, 86_753), // Their length in 0.5.0.
         ("the changelog", in_file("CHANGELOG.md"), 3_500),
     ] {
         assert!(words <= limit, "{what}: {words} words, at most {limit}");
