@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::io::{self, BufReader, Cursor, Read};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
@@ -23,6 +24,8 @@ pub struct Archive {
     pub(super) objects: Arc<dyn Objects>,
     key: Option<Key>,
     pub place: Place,
+    /// The bytes that this process has saved by patches since it last stored a snapshot. No listing shows them.
+    pub(super) patched_bytes: Arc<AtomicU64>,
 }
 
 /// What a place holds.
@@ -40,7 +43,12 @@ impl Archive {
     /// Sends no request yet.
     pub fn open(place: &Place, key_file: Option<&Path>) -> Result<Archive> {
         let key = key_file.map(Key::read).transpose()?;
-        Ok(Archive { objects: place.open()?, key, place: place.clone() })
+        Ok(Archive {
+            objects: place.open()?,
+            key,
+            place: place.clone(),
+            patched_bytes: Arc::default(),
+        })
     }
 
     /// The database of which it has a snapshot or a segment. Needs no key.

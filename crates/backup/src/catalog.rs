@@ -8,6 +8,7 @@ use syncline_store::Parts;
 use super::archive::Archive;
 use super::history::{Gap, History, Listing, Range, Span};
 use super::name::{BranchId, epoch_at};
+use super::patch::outline_and_frame;
 use super::segment::SegmentReader;
 use super::survey::{Survey, read_lineage};
 
@@ -141,7 +142,23 @@ impl Catalog {
     }
 
     /// Visits the commits after `after`, up to `last`. Both must lie in one range.
+    ///
+    /// The update of a row with large values may show only which row it changes, so such a commit cannot be applied.
     pub fn each_commit(
+        &mut self,
+        after: Version,
+        last: Version,
+        each: EachCommit<'_>,
+    ) -> Result<()> {
+        self.each_stored_commit(after, last, &mut |commit, parts| {
+            each(commit, &mut |commit, index| {
+                outline_and_frame(&parts(commit, index)?).map(|(outline, _)| outline.to_vec())
+            })
+        })
+    }
+
+    /// Like [`each_commit`](Self::each_commit), but a part may be a patch.
+    pub(super) fn each_stored_commit(
         &mut self,
         mut after: Version,
         last: Version,

@@ -25,6 +25,7 @@
 //! | `moment`, `retention` | which version a time means (pure); which objects have expired |
 //! | `objects`, `cipher`, `archive`, `recent` | folders and buckets; encryption; compressed objects on top of both; a cache for merging |
 //! | `records`, `segment`, `catalog` | the format of a file of commits; reading a backup's commits across its files |
+//! | `patch` | stores only what an update has changed in a large value |
 //! | `standing`, `notes`, `survey`, `claims` | which branch counts (pure); the objects that say so; reading them; writing them |
 //! | `lease`, `emptiness` | how one `run` waits for another, or replaces it; whether a location without a backup is the right one |
 //! | `incomplete` | what a process says if it stops before its backup is complete |
@@ -60,6 +61,7 @@ mod name;
 mod notes;
 mod objects;
 pub mod origin;
+mod patch;
 mod recent;
 mod records;
 mod remote;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use syncline_base::background::{Background, StopSignal};
@@ -33,6 +34,8 @@ use super::survey::read_branches;
 
 /// Fewer bytes of commits are applied in a moment, and call for no snapshot.
 const FEW_COMMITS: u64 = 1 << 20;
+/// A restore works through the bytes that patches save, too. So many of them weigh as much as one stored byte.
+const PATCHED_PER_STORED_BYTE: u64 = 64;
 /// Sets the interval of snapshots if neither the job nor the backup has a retention period.
 const DEFAULT_PERIOD: Duration = Duration::from_secs(7 * 86_400);
 const SNAPSHOTS_PER_PERIOD: u32 = 4;
@@ -70,7 +73,9 @@ pub(super) struct LocalSnapshot {
 impl LocalSnapshot {
     pub fn store(self, archive: &Archive) -> Result<()> {
         let size = self.file.metadata().map_err(scratch_failed)?.len();
-        archive.put(&self.name.to_string(), self.file, size)
+        archive.put(&self.name.to_string(), self.file, size)?;
+        archive.patched_bytes.store(0, Relaxed);
+        Ok(())
     }
 }
 
@@ -85,9 +90,14 @@ impl BackupJob {
         let last = commits.last().expect("a segment is not empty");
         assert_eq!(commits[0].header().previous, tip.chain, "the commits continue the tip");
         let lineage = lineage_up_to(&slice.lineage, last.version());
-        let mut segment = SegmentWriter::new(slice.database, lineage, tip.version)?;
+        let mut segment = SegmentWriter::new(slice.database, lineage, tip.version);
         for commit in commits {
-            segment.push(commit, &mut |it, index| self.origin.part(it.version(), index))?;
+            let parts = &mut |it: &Commit, index| self.origin.part(it.version(), index);
+            if slice.may_patch == Some(true) {
+                segment.push_with_patches(commit, parts)?;
+            } else {
+                segment.push(commit, parts)?;
+            }
         }
         segment.store(&self.archive)?;
         Ok(Tip { version: last.version(), chain: last.chain(), at: last.header().at })
@@ -448,7 +458,8 @@ pub(super) fn is_snapshot_due(catalog: &Catalog, period: Option<Duration>) -> bo
     let Some(range) = catalog.history.ranges.last() else { return false };
     let base = range.base_of(range.last());
     let since = || range.spans.iter().filter(|span| span.last > base.name.version);
-    let bytes: u64 = since().map(|span| span.segment.bytes).sum();
+    let stored: u64 = since().map(|span| span.segment.bytes).sum();
+    let bytes = stored + catalog.archive.patched_bytes.load(Relaxed) / PATCHED_PER_STORED_BYTE;
     let times = || since().map(|span| span.segment.time());
     // The snapshot may have no time, or one from a clock that has been set back since.
     let begun = times().fold(base.time(), Ord::min);
@@ -473,8 +484,9 @@ fn merge(catalog: &mut Catalog, run: &[Span]) -> Result<()> {
     let after = run[0].after;
     let last = run[run.len() - 1].last;
     let lineage = lineage_up_to(&catalog.lineage, last);
-    let mut merged = SegmentWriter::new(run[0].segment.name.database, lineage, after)?;
-    catalog
-        .each_commit(after, last, &mut |commit, parts| merged.push(commit, parts).map(|()| true))?;
+    let mut merged = SegmentWriter::new(run[0].segment.name.database, lineage, after);
+    catalog.each_stored_commit(after, last, &mut |commit, parts| {
+        merged.push_stored(commit, parts).map(|()| true)
+    })?;
     merged.store(&catalog.archive).map(drop)
 }

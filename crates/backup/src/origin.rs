@@ -9,6 +9,7 @@ use syncline_base::change::member::MemberId;
 use syncline_base::change::{Chain, Lineage, Position, Timestamp, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_transport::added_field::if_sent;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use super::name::DatabaseId;
@@ -145,6 +146,9 @@ pub struct LogSlice {
     pub chain: Option<Chain>,
     /// Some of the commits after that version, up to the head at most.
     pub frames: Bytes,
+    /// Whether all of the database's nodes can read patches in a backup. None without commits, and from release 0.5.0.
+    #[serde(deserialize_with = "if_sent")]
+    pub may_patch: Option<bool>,
 }
 
 impl DatabaseId {

@@ -23,6 +23,7 @@ use super::history::{Range, Span, Stored};
 use super::moment::{Found, MAX_CLOCK_SKEW, TimeSearch};
 use super::name::SnapshotName;
 use super::origin::Progress;
+use super::patch;
 use super::scratch::scratch_failed;
 
 /// Bytes of commits that are applied in one transaction.
@@ -261,7 +262,7 @@ impl Catalog {
         let lineage = self.lineage.clone();
         let mut batch = Vec::new();
         let mut bytes = 0;
-        self.each_commit(from, version, &mut |commit, parts| {
+        self.each_stored_commit(from, version, &mut |commit, parts| {
             batch.push(commit.clone());
             bytes += commit.frame().len();
             // A commit's parts can be read only now.
@@ -316,7 +317,12 @@ fn apply(
     commits: &[Commit],
     parts: Parts<'_>,
 ) -> Result<()> {
-    store.apply(lineage, commits, parts)?;
+    let copy = store.db();
+    // Only the last commit has parts.
+    let mut reader = BodyReader::default();
+    store.apply(lineage, commits, &mut |commit, index| {
+        patch::expand(copy, commit.version(), &mut reader, parts(commit, index)?)
+    })?;
     // The next batch reuses the pages of the log.
     store.drop_log()
 }

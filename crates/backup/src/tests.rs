@@ -16,9 +16,11 @@ use syncline_store::sqlite::{ReadConnection, SqliteStore, Sync};
 use syncline_store::{Source, Store, frames};
 use syncline_test_kit::random::Random;
 use syncline_test_kit::tier::{scenario_size, sized};
+use syncline_transport::message::{decode, encode};
 
 use super::objects::{Listed, Objects};
 use super::origin::{DatabaseId, LeaderInfo, LogSlice, Origin, Progress, ReadRequest};
+use super::records::read_record;
 use super::restore::Moment;
 use super::{Archive, BackupJob, Catalog, Place, Scratch, Shipper, verify};
 
@@ -56,6 +58,16 @@ impl Leader {
 
     /// Moves the clock, and commits a row.
     fn write(&self, seconds: i64, value: &str) {
+        let id = self.store.lock().unwrap().position().version.0 % 5;
+        self.commit(seconds, &format!("REPLACE INTO t VALUES ({id}, {value})"));
+    }
+
+    /// Commits a small change to each value.
+    fn edit(&self) {
+        self.commit(1, "UPDATE t SET v = CAST(randomblob(9) || ifnull(v, '') AS BLOB)");
+    }
+
+    fn commit(&self, seconds: i64, sql: &str) {
         let at = Timestamp(self.now().0.saturating_add_signed(seconds * SECOND as i64));
         *self.now.lock().unwrap() = at;
         let mut store = self.store.lock().unwrap();
@@ -63,8 +75,7 @@ impl Leader {
         store.begin_unit(false).unwrap();
         store.ensure_table("t", "id INTEGER PRIMARY KEY, v").unwrap();
         store.end_plain_writes().unwrap();
-        let id = store.position().version.0 % 5;
-        store.db().execute_batch(&format!("REPLACE INTO t VALUES ({id}, {value})")).unwrap();
+        store.db().execute_batch(sql).unwrap();
         store.commit_unit(at, None).unwrap();
         self.truth.lock().unwrap().push((store.commit().unwrap(), at));
     }
@@ -105,6 +116,7 @@ impl Origin for Leader {
             head: store.position(),
             chain,
             frames: frames::write(&commits).into(),
+            may_patch: Some(true),
         })
     }
 
@@ -289,6 +301,8 @@ fn every_kept_moment_survives_faults_merges_and_expiry() {
                 2 => drop(back_up(&job)),
                 3 => leader.write(-3, "random()"),
                 4..=8 => drop(catch_up(shipper)),
+                9 => leader.write(1, "randomblob(20000)"),
+                10..=12 => leader.edit(),
                 _ => leader.write(1, "random()"),
             }
             shipper.wait_for_maintenance();
@@ -444,6 +458,70 @@ fn a_commit_in_parts_is_stored_merged_and_restored() {
     catch_up(&mut shipper).unwrap();
     back_up(&job).unwrap();
     assert_eq!(restored(&job, Moment::Newest).unwrap(), without_epoch(leader.truth()[11].0));
+}
+
+/// A segment with a large value, and one with a patch for it.
+fn patched_backup(bytes: usize) -> (Arc<Leader>, Arc<FaultyPlace>, BackupJob, Shipper) {
+    let (leader, place, job, mut shipper) = small_backup();
+    leader.write(1, &format!("randomblob({bytes})"));
+    catch_up(&mut shipper).unwrap();
+    leader.edit();
+    catch_up(&mut shipper).unwrap();
+    (leader, place, job, shipper)
+}
+
+#[test]
+fn only_a_segment_with_a_patch_is_in_format_2_also_after_a_merge() {
+    let (leader, _place, job, _) = patched_backup(20_000);
+    let formats = || -> Vec<u64> {
+        let segments = job.archive.contents().unwrap().listing.segments.into_iter();
+        let header = |name: String| read_record(&mut job.archive.get(&name).unwrap()).unwrap();
+        let headers = segments.map(|it| header(it.name.to_string()).unwrap());
+        let format = |header: serde_json::Value| header["format"].as_u64().unwrap();
+        headers.map(|it| format(serde_json::from_slice(&it).unwrap())).collect()
+    };
+    assert_eq!(formats(), [1, 1, 1, 1, 1, 1, 2]);
+    back_up(&job).unwrap();
+    assert_eq!(formats(), [2]);
+    assert_eq!(restored(&job, Moment::Newest).unwrap(), without_epoch(leader.truth()[11].0));
+}
+
+/// The object's own checksum comes only at its end, when the patch has been used.
+#[test]
+fn a_damaged_patch_is_never_restored() {
+    let (leader, place, job, _) = patched_backup(20_000);
+    let name = job.archive.contents().unwrap().listing.segments.pop().unwrap().name.to_string();
+    let plain = zstd::decode_all(&place.state().objects[&name][..]).unwrap();
+    for at in (plain.len() / 2..plain.len()).step_by(scenario_size(23, 3, 1)) {
+        let mut damaged = plain.clone();
+        damaged[at] ^= 0x10;
+        place.state().objects.insert(name.clone(), zstd::encode_all(&damaged[..], 1).unwrap());
+        if let Ok(position) = restored(&job, Moment::Newest) {
+            assert_eq!(position, without_epoch(leader.truth()[11].0), "byte {at}");
+        }
+    }
+}
+
+/// Patches are small, but a restore has to work through each value that they change.
+#[test]
+fn many_patches_call_for_a_snapshot() {
+    let (leader, _place, job, mut shipper) = patched_backup(500_000);
+    let mut snapshots_after = |edits| {
+        (0..edits).for_each(|_| leader.edit());
+        catch_up(&mut shipper).unwrap();
+        back_up(&job).unwrap();
+        job.archive.contents().unwrap().listing.snapshots.len()
+    };
+    assert_eq!([5, 35, 5].map(&mut snapshots_after), [1, 2, 2]);
+}
+
+#[test]
+fn a_leader_of_release_0_5_allows_no_patches() {
+    let slice = Leader::new(1).read(&ReadRequest::default()).unwrap();
+    let LogSlice { database, lineage, head, chain, frames, .. } = &slice;
+    let may_patch = |sent: &[u8]| decode::<LogSlice>(sent, 1 << 20).unwrap().may_patch;
+    assert_eq!(may_patch(&encode(&(database, lineage, head, chain, frames))), None);
+    assert_eq!(may_patch(&encode(&slice)), Some(true));
 }
 
 #[test]

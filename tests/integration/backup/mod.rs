@@ -10,6 +10,7 @@ mod fleet;
 mod into;
 #[cfg(feature = "postgres")]
 mod into_postgres;
+mod large_values;
 mod locations;
 mod moments;
 mod recovery;

@@ -32,11 +32,17 @@ pub enum Capability {
     Settings,
     /// One of many writers lists the conflicts of columns for which no rule was chosen.
     ExpiringConflicts,
+    /// A backup stores the update of a large value as a patch.
+    BackupPatches,
 }
 
 impl Capability {
-    pub const ALL: [Capability; 3] =
-        [Capability::Baseline, Capability::Settings, Capability::ExpiringConflicts];
+    pub const ALL: [Capability; 4] = [
+        Capability::Baseline,
+        Capability::Settings,
+        Capability::ExpiringConflicts,
+        Capability::BackupPatches,
+    ];
 
     /// The bits are sent and stored. Never change or reuse one.
     const fn mask(self) -> u64 {
@@ -45,6 +51,7 @@ impl Capability {
             Capability::Baseline => (1 << 10) - 1,
             Capability::Settings => 1 << 12,
             Capability::ExpiringConflicts => 1 << 14,
+            Capability::BackupPatches => 1 << 15,
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use syncline_backup::lease::LeaseState;
 use syncline_backup::origin::{DatabaseId, LeaderInfo, LogSlice, ReadRequest};
 use syncline_backup::scratch_failed;
+use syncline_base::change::capability::Capability;
 use syncline_base::change::{Position, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -96,15 +97,34 @@ impl Database {
         let is_settled = lineage.last().is_some_and(|entry| entry.epoch == head.epoch)
             && writer.as_deref() != Some("");
         let database = database.filter(|_| is_settled).ok_or_else(epoch_changed)?;
-        let mut slice =
-            LogSlice { database, lineage, head, chain: None, frames: Default::default() };
+        let mut slice = LogSlice {
+            database,
+            lineage,
+            head,
+            chain: None,
+            frames: Default::default(),
+            may_patch: None,
+        };
         match request.after {
             // An idle database needs no storage for its answer, and can stay asleep.
             Some(after) if after == head.version => slice.chain = Some(head.chain),
             Some(after) if after < head.version => self.read_log_for(&mut slice, after, request)?,
             _ => {}
         }
+        if !slice.frames.is_empty() {
+            slice.may_patch = Some(self.all_read_patches());
+        }
         Ok(slice)
+    }
+
+    /// Any node may come to lead, and must then continue the backup, or restore it.
+    fn all_read_patches(&self) -> bool {
+        let shared = self.shared();
+        // A single backup has no port at which a copy could report, and ends before the wait for reports does.
+        if lock(&shared.backup).host == Host::SingleBackup {
+            return shared.membership.state().file.record.roster.followers.is_empty();
+        }
+        shared.all_copies_support(Capability::BackupPatches)
     }
 
     /// Waits until all commits so far are acknowledged, and returns the last.

@@ -14,7 +14,6 @@ const READERS_REPORT_WITHIN: Duration = Duration::from_secs(10);
 impl Shared {
     /// Whether every reader and follower has shown the capability. The destinations of a queue need not report, so the
     /// answer does not cover them.
-    #[expect(dead_code, reason = "all supported releases have the same capabilities")]
     pub(crate) fn all_copies_support(&self, capability: Capability) -> bool {
         let has_own_disk = self.membership.has_own_disk();
         // Readers cannot report to a writer without an address.
