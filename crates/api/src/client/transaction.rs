@@ -13,6 +13,7 @@
 //!
 //! A node parses `"plain_args":[7]` several times as fast as `"args":[{"type":"integer","value":"7"}]`.
 
+use core::fmt::NumBuffer;
 use std::fmt::Write as _;
 
 use base64::Engine as _;
@@ -90,7 +91,7 @@ impl PlainArguments {
         }
         match value {
             ValueRef::Null => out.push_str("null"),
-            ValueRef::Integer(n) => write!(out, "{n}").expect("it is a string"),
+            ValueRef::Integer(n) => out.push_str(n.format_into(&mut NumBuffer::new())),
             // This format always has a point or an exponent.
             ValueRef::Real(x) if !is_large => write!(out, "{x:?}").expect("it is a string"),
             ValueRef::Text(text) => push_string(out, text),
@@ -123,7 +124,7 @@ fn push_string(out: &mut String, text: &str) {
         out.push_str(text);
         out.push('"');
     } else {
-        out.push_str(&serde_json::Value::from(text).to_string());
+        out.push_str(&serde_json::to_string(text).expect("it is a string"));
     }
 }
 

@@ -192,9 +192,9 @@ impl Dialect {
             record.fields().any(|(text, quoted)| !quoted && text.trim_start().starts_with('"'))
         };
         let before_quotes = || {
-            sample.windows(3).any(|part| {
-                part[0] == self.delimiter && part[1] == b' ' && matches!(part[2], b' ' | b'"')
-            })
+            let (text, delimiter) = (str::from_utf8(sample), char::from(self.delimiter));
+            let text = text.expect("the input is UTF-8");
+            [' ', '"'].iter().any(|next| text.contains(&format!("{delimiter} {next}")))
         };
         let quotes_need_it = || {
             self.layout.quoting != Quoting::None

@@ -70,6 +70,11 @@ impl Commas {
     }
 }
 
+/// On short texts, this loop is faster than `contains`.
+fn has_separator(text: &str) -> bool {
+    text.bytes().any(|byte| matches!(byte, b',' | b'.'))
+}
+
 /// Whether a field of the first line is a number or a date rather than a name.
 pub(crate) fn looks_like_data(text: &str) -> bool {
     let text = text.trim().trim_start_matches(['-', '+']);
@@ -93,10 +98,10 @@ impl Guess {
         if value.is_doubtful {
             self.doubtful.get_or_insert_with(shown);
         }
-        if decimal.is_none() && value.is_real && text.contains('.') {
-            self.with_point.get_or_insert_with(shown);
-        }
-        if decimal.is_none() {
+        if decimal.is_none() && has_separator(text) {
+            if value.is_real && text.contains('.') {
+                self.with_point.get_or_insert_with(shown);
+            }
             self.commas.see(text);
         }
         match value.is_integer || value.is_real {
@@ -129,6 +134,9 @@ impl Guess {
 
     /// Takes a value beyond the sample, if it tells what a point means. Most values cost only a search.
     pub fn watch_separators(&mut self, text: &str, line: u64) {
+        if !has_separator(text) {
+            return;
+        }
         self.commas.see(text);
         if self.may_be_ambiguous() && text.contains('.') && ValueTraits::of(text, None).is_real {
             self.see(text, line, None);

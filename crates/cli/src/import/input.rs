@@ -78,6 +78,19 @@ impl Input {
         Ok(Input { sample, is_cut, whole, meter, rest })
     }
 
+    /// Whether the text has this byte, as far as it can be read.
+    pub fn contains(self, byte: u8) -> bool {
+        let mut text = self.into_text();
+        while let Ok(piece @ [_, ..]) = text.fill_buf() {
+            if piece.contains(&byte) {
+                return true;
+            }
+            let length = piece.len();
+            text.consume(length);
+        }
+        false
+    }
+
     /// What is left of the sample, and all that follows.
     pub fn into_text(self) -> Text {
         Cursor::new(self.sample).chain(self.rest)

@@ -165,7 +165,8 @@ fn integer(text: &str) -> Option<i64> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     let canonical = match digits.as_bytes() {
         [b'0'] => digits.len() == text.len(),
-        [b'1'..=b'9', rest @ ..] => rest.iter().all(u8::is_ascii_digit),
+        // Parsing refuses anything but digits after it.
+        [b'1'..=b'9', ..] => true,
         _ => false,
     };
     if canonical { text.parse().ok() } else { None }

@@ -12,6 +12,7 @@
 
 use std::borrow::Cow;
 use std::io::{self, BufRead, ErrorKind};
+use std::ops::Range;
 
 use syncline_base::codes;
 
@@ -81,6 +82,7 @@ pub enum Quoting {
 
 #[derive(Debug, Default)]
 pub(crate) struct CsvRecord {
+    /// The fields, with one delimiter between them.
     text: Vec<u8>,
     /// Where each field ends, and whether it was quoted.
     ends: Vec<(usize, bool)>,
@@ -99,21 +101,46 @@ impl CsvRecord {
 
     /// About how many bytes it took.
     pub fn size(&self) -> usize {
-        self.text.len() + self.ends.len()
+        self.text.len() + 1
     }
 
     /// Its fields, and whether each was quoted.
     pub fn fields(&self) -> impl Iterator<Item = (&str, bool)> {
         let text = std::str::from_utf8(&self.text).expect("the input is UTF-8");
+        self.spans().map(|(span, quoted)| (&text[span], quoted))
+    }
+
+    fn spans(&self) -> impl Iterator<Item = (Range<usize>, bool)> {
         let mut start = 0;
         self.ends
             .iter()
-            .map(move |&(end, quoted)| (&text[std::mem::replace(&mut start, end)..end], quoted))
+            .map(move |&(end, quoted)| (std::mem::replace(&mut start, end + 1)..end, quoted))
+    }
+
+    /// Outside quotes, copies the start of `bytes` up to a byte that [`step`] must decide on, and returns its length.
+    fn take_unquoted(&mut self, bytes: &[u8], delimiter: u8, layout: CsvLayout) -> usize {
+        let mut length = 0;
+        for &byte in bytes {
+            if byte <= b'"'
+                && (matches!(byte, b'"' | b'\r' | b'\n') || byte == b' ' && layout.blanks)
+            {
+                break;
+            }
+            if byte == delimiter {
+                if self.ends.len() + 1 == MAX_FIELDS {
+                    break;
+                }
+                self.ends.push((self.text.len() + length, false));
+            }
+            length += 1;
+        }
+        self.text.extend_from_slice(&bytes[..length]);
+        length
     }
 
     /// Nothing is on its line but delimiters and spaces.
     fn is_blank(&self) -> bool {
-        self.text.trim_ascii().is_empty() && self.ends.iter().all(|(_, quoted)| !quoted)
+        self.spans().all(|(span, quoted)| !quoted && self.text[span].trim_ascii().is_empty())
     }
 
     /// Whether each of its lines has enough fields to be a record of its own.
@@ -129,7 +156,7 @@ impl CsvRecord {
     /// Drops the empty extra field that a trailing delimiter produces.
     fn trim(&mut self, fields: Option<usize>) {
         let is_empty = match self.ends[..] {
-            [.., (before, _), (end, false)] => before == end,
+            [.., (before, _), (end, false)] => before + 1 == end,
             _ => false,
         };
         self.trimmed = is_empty && fields.is_none_or(|fields| self.ends.len() == fields + 1);
@@ -251,7 +278,16 @@ impl<R: BufRead> CsvParser<R> {
             any = true;
             let mut used = 0;
             let mut done = None;
-            for &byte in chunk {
+            loop {
+                if matches!(at, ParserState::Start | ParserState::Plain) {
+                    let taken = record.take_unquoted(&chunk[used..], self.delimiter, self.layout);
+                    used += taken;
+                    if taken > 0 {
+                        let ends_field = chunk[used - 1] == self.delimiter;
+                        at = if ends_field { ParserState::Start } else { ParserState::Plain };
+                    }
+                }
+                let Some(&byte) = chunk.get(used) else { break };
                 used += 1;
                 let meaning = if self.layout.returns && byte == b'\r' { b'\n' } else { byte };
                 match step(at, meaning, self.delimiter, self.layout) {
@@ -265,6 +301,7 @@ impl<R: BufRead> CsvParser<R> {
                     }
                     ParserAction::Field => {
                         record.ends.push((record.text.len(), std::mem::take(&mut quoted)));
+                        record.text.push(byte);
                         at = ParserState::Start;
                         if record.ends.len() == MAX_FIELDS {
                             return Err(

@@ -89,6 +89,23 @@ impl CsvSource {
         Ok(CsvSource { records, dialect, options, sample, whole: None, whole_file, meter })
     }
 
+    /// Adds what the rest of the file shows about points. A malformed line ends the survey, as it will end the import.
+    fn survey_whole(&self, file: &TextFile) -> Result<Survey, Failure> {
+        let mut whole = self.sample.clone();
+        // Searching for a point takes a fraction of the time of parsing.
+        if !Input::open(file)?.contains(b'.') {
+            return Ok(whole);
+        }
+        let mut input = Input::open(file)?;
+        self.dialect.skip_lines(&mut input.sample);
+        let mut records =
+            rows(input.into_text(), self.dialect, whole.columns.len(), &self.options)?;
+        while let Ok(Some(record)) = records.next() {
+            whole.watch_separators(record);
+        }
+        Ok(whole)
+    }
+
     /// The first value of a column whose point may separate thousands, with its line, and the column that suggests so.
     fn ambiguity(&self, column: usize) -> Option<(&(String, u64), &str)> {
         let survey = self.whole.as_ref().unwrap_or(&self.sample);
@@ -206,15 +223,7 @@ impl RowSource for CsvSource {
             self.whole_file.as_ref().filter(|_| self.sample.is_undecided(&self.options))
         {
             announce();
-            let mut input = Input::open(file)?;
-            self.dialect.skip_lines(&mut input.sample);
-            let mut records =
-                rows(input.into_text(), self.dialect, self.sample.columns.len(), &self.options)?;
-            let whole = self.whole.insert(self.sample.clone());
-            // A malformed line ends the survey, as it will end the import.
-            while let Ok(Some(record)) = records.next() {
-                whole.watch_separators(record);
-            }
+            self.whole = Some(self.survey_whole(file)?);
         }
         let mut columns = Vec::new();
         for index in self.kept() {
