@@ -124,7 +124,10 @@ impl RowHasher {
         if bytes.len() > KEPT {
             return self.push_long(bytes);
         }
-        self.buffer.extend_from_slice(bytes);
+        // Even an empty copy calls the C library, and most values are numbers.
+        if !bytes.is_empty() {
+            self.buffer.extend_from_slice(bytes);
+        }
         if !value.is_null() {
             self.significant = self.buffer.len();
         }
@@ -173,8 +176,9 @@ fn encode_prefix<'v>(buffer: &mut Vec<u8>, value: ValueRef<'v>) -> &'v [u8] {
         ValueRef::Text(t) => (3, t.len() as u64, t.as_bytes()),
         ValueRef::Blob(b) => (4, b.len() as u64, b),
     };
-    buffer.push(tag);
-    buffer.extend_from_slice(&number.to_be_bytes());
+    let mut prefix = [tag; 9];
+    prefix[1..].copy_from_slice(&number.to_be_bytes());
+    buffer.extend_from_slice(&prefix);
     bytes
 }
 

@@ -511,11 +511,16 @@ pub(crate) unsafe fn value_of<'a>(value: *mut ffi::sqlite3_value) -> Result<Valu
             ffi::SQLITE_INTEGER => ValueRef::Integer(ffi::sqlite3_value_int64(value)),
             ffi::SQLITE_FLOAT => ValueRef::Real(ffi::sqlite3_value_double(value)),
             ffi::SQLITE_TEXT => {
-                let text = ffi::sqlite3_value_text(value);
-                if text.is_null() {
+                // Asking for text would copy the value, only to append a NUL.
+                let is_utf8 = ffi::sqlite3_value_encoding(value) == ffi::SQLITE_UTF8;
+                let text = match is_utf8 {
+                    true => ffi::sqlite3_value_blob(value).cast(),
+                    false => ffi::sqlite3_value_text(value),
+                };
+                let length = ffi::sqlite3_value_bytes(value) as usize;
+                if text.is_null() && (length > 0 || !is_utf8) {
                     return Err(out_of_memory());
                 }
-                let length = ffi::sqlite3_value_bytes(value) as usize;
                 ValueRef::Text(
                     std::str::from_utf8(slice(text, length)).map_err(|_| invalid_utf8())?,
                 )
@@ -533,7 +538,7 @@ pub(crate) unsafe fn value_of<'a>(value: *mut ffi::sqlite3_value) -> Result<Valu
     }
 }
 
-/// Reading a value can allocate, to expand a `zeroblob()` or to terminate a text.
+/// Reading a value can allocate, to expand a `zeroblob()` or to convert a text.
 #[cold]
 fn out_of_memory() -> Error {
     codes::error(ffi::SQLITE_NOMEM, "out of memory")
