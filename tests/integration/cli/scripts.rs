@@ -1,8 +1,11 @@
 //! The shell reads comments and quotes as SQLite does, and writes dumps that SQLite can read.
 
+use std::io::{BufRead, BufReader, Write};
+use std::process::Stdio;
+
 use rusqlite::Connection;
 
-use super::terminal::{fed, node, texts, url};
+use super::terminal::{fed, node, node_with, texts, url};
 use crate::support::process::{Node, request};
 use crate::support::program::{command, exit_and_text};
 use crate::support::terminal::Terminal;
@@ -141,4 +144,57 @@ fn a_dump_has_the_rows_of_a_virtual_table_that_was_created_on_two_lines() {
     run(&node, "CREATE VIRTUAL TABLE f\nUSING fts5(a); INSERT INTO f VALUES ('kept')");
     let dump = run(&node, ".dump");
     assert!(dump.contains("'kept'"), "{dump}");
+}
+
+fn pipelines_answered(node: &Node) -> usize {
+    let (_, metrics) = request(node.admin, "GET", "/metrics", "").unwrap();
+    let counter = r#"syncline_http_requests_total{route="pipeline",status="200"} "#;
+    metrics.lines().find_map(|line| line.strip_prefix(counter)).unwrap().parse().unwrap()
+}
+
+fn inserts(rows: std::ops::Range<usize>) -> String {
+    rows.map(|n| format!("INSERT INTO t VALUES ({n});\n")).collect()
+}
+
+#[test]
+fn the_writes_of_a_transaction_share_requests() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(dir.path(), "w");
+    let script = format!("CREATE TABLE t (x UNIQUE); BEGIN;\n{}COMMIT;", inserts(0..1000));
+    assert_eq!(run(&node, &script).matches("ok, 1 row changed").count(), 1000);
+    let requests = pipelines_answered(&node);
+    assert!(requests < 30, "{requests} requests");
+
+    // After OR ROLLBACK, a further insert would commit by itself.
+    let (before, after) = (inserts(1000..1150), inserts(2000..2010));
+    let script = format!("BEGIN;\n{before}INSERT OR ROLLBACK INTO t VALUES (7);\n{after}COMMIT;");
+    let (out, err) = texts(&fed(&node, script.as_bytes()));
+    assert_eq!(out.matches("ok, 1 row changed").count(), 150);
+    assert!(err.starts_with("error: line 152: UNIQUE"), "{err}");
+    assert_eq!(run(&node, ".mode csv\nSELECT count(*) AS n FROM t"), "n\n1000\n");
+}
+
+#[test]
+fn writes_that_are_too_large_together_are_sent_in_smaller_requests() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node_with(dir.path(), "w", "[limits]\nrequest = \"16KiB\"");
+    let insert = format!("INSERT INTO t VALUES ('{}');\n", "x".repeat(1000));
+    run(&node, &format!("CREATE TABLE t (x); BEGIN;\n{}COMMIT;", insert.repeat(100)));
+    assert_eq!(run(&node, ".mode csv\nSELECT count(*) AS n FROM t"), "n\n100\n");
+}
+
+#[test]
+fn a_program_that_waits_for_each_answer_gets_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(dir.path(), "w");
+    let mut shell = command(&["shell", &url(&node)]);
+    let mut shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut answers = BufReader::new(shell.stdout.take().unwrap()).lines();
+    let mut input = shell.stdin.take().unwrap();
+    for text in ["CREATE TABLE t (x);\n", "BEGIN;\n", "INSERT INTO t VALUES (1);\nCOM", "MIT;\n"] {
+        input.write_all(text.as_bytes()).unwrap();
+        assert!(answers.next().unwrap().unwrap().starts_with("ok"), "{text}");
+    }
+    drop(input);
+    assert!(shell.wait().unwrap().success());
 }

@@ -15,7 +15,7 @@ pub(super) fn node(dir: &Path, name: &str) -> Node {
     node_with(dir, name, "")
 }
 
-fn node_with(dir: &Path, name: &str, settings: &str) -> Node {
+pub(super) fn node_with(dir: &Path, name: &str, settings: &str) -> Node {
     let database = format!("role = \"writer\"\nbacking = \"sqlite:main.db\"\n{settings}");
     let mut node = Node::new(dir, name, &database);
     node.start();

@@ -60,6 +60,14 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// Whether the request was refused for its size. A node answers 413 with its error, and a proxy with a page of its own.
+    pub fn is_too_large(&self) -> bool {
+        matches!(
+            self,
+            Failure::Refused(Refusal { status: 413, .. }) | Failure::Strange { status: 413, .. }
+        )
+    }
+
     pub(super) fn unreachable(method: &Method, url: &str, lost: Lost) -> Failure {
         let why = lost.to_string();
         let perhaps_done =

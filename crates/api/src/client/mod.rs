@@ -258,7 +258,10 @@ fn escape(url: &str) -> String {
 }
 
 /// The next line of a streamed response, as JSON; `None` after the last.
-async fn json_line(url: &str, response: &mut HttpResponse) -> Result<Option<Json>> {
+async fn json_line<T: DeserializeOwned>(
+    url: &str,
+    response: &mut HttpResponse,
+) -> Result<Option<T>> {
     let lost = |lost| Failure::unreachable(&Method::GET, url, lost);
     let Some(line) = response.line(usize::MAX).await.map_err(lost)? else { return Ok(None) };
     let json = line.strip_suffix(b"\n").and_then(|line| serde_json::from_slice(line).ok());

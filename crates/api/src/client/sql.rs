@@ -66,11 +66,63 @@ struct PipelineReply {
     results: Vec<PipelineResult>,
 }
 
+/// These types are flat, because an enum with a tag would first copy a whole result into a tree.
 #[derive(Deserialize)]
-#[serde(tag = "type", rename_all = "lowercase")]
-enum PipelineResult {
-    Ok { response: Json },
-    Error { error: SqlError },
+struct PipelineResult {
+    response: Option<ReceivedResponse>,
+    error: Option<SqlError>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ReceivedResponse {
+    result: Option<ReceivedResult>,
+    is_autocommit: Option<bool>,
+}
+
+/// The result of a statement, or those of a batch.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ReceivedResult {
+    cols: Vec<ReceivedColumn>,
+    rows: Vec<Vec<ReceivedValue>>,
+    affected_row_count: u64,
+    step_results: Vec<Option<ReceivedResult>>,
+    step_errors: Vec<Option<SqlError>>,
+}
+
+#[derive(Deserialize)]
+struct ReceivedColumn {
+    name: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct ReceivedValue {
+    #[serde(rename = "type")]
+    kind: ReceivedType,
+    #[serde(default, alias = "base64")]
+    value: Json,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum ReceivedType {
+    Null,
+    Integer,
+    Float,
+    Text,
+    Blob,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ReceivedLine {
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    baton: Option<String>,
+    cols: Vec<ReceivedColumn>,
+    row: Vec<ReceivedValue>,
+    error: Option<SqlError>,
 }
 
 /// The node no longer knows a stream: it was idle for too long, or the node was started anew.
@@ -95,17 +147,59 @@ impl Stream {
     ) -> Result<std::result::Result<Rows, SqlError>> {
         let args: Vec<Json> = args.iter().map(to_json).collect();
         let statement = json!({"sql": sql, "args": args, "want_rows": true});
-        let requests =
-            [json!({"type": "execute", "stmt": statement}), json!({"type": "get_autocommit"})];
-        let mut results = self.pipeline(&requests).await?.into_iter();
-        let outcome = results.next();
-        if let Some(PipelineResult::Ok { response }) = results.next() {
-            self.in_transaction = response["is_autocommit"] == json!(false);
+        let response = self.request(json!({"type": "execute", "stmt": statement})).await?;
+        Ok(response.map(rows))
+    }
+
+    /// Runs statements in one request, and returns their outcomes up to the first error.
+    pub async fn execute_all(
+        &mut self,
+        statements: &[&str],
+    ) -> Result<Vec<std::result::Result<Rows, SqlError>>> {
+        let step = |(n, sql): (usize, &&str)| {
+            let condition = n.checked_sub(1).map(|step| json!({"type": "ok", "step": step}));
+            json!({"condition": condition, "stmt": {"sql": sql}})
+        };
+        let steps = Json::from_iter(statements.iter().enumerate().map(step));
+        let batch = match self.request(json!({"type": "batch", "batch": {"steps": steps}})).await? {
+            Ok(batch) => batch,
+            Err(error) => return Ok(vec![Err(error)]),
+        };
+        let mut outcomes: Vec<_> =
+            batch.step_results.into_iter().map_while(|it| Some(Ok(rows(it?)))).collect();
+        if outcomes.len() < statements.len() {
+            let error = batch.step_errors.into_iter().flatten().next();
+            outcomes.push(Err(error.ok_or_else(|| self.strange("a step without an outcome"))?));
         }
-        match outcome {
-            Some(PipelineResult::Ok { response }) => Ok(Ok(rows(&response["result"]))),
-            Some(PipelineResult::Error { error }) => Ok(Err(error)),
-            None => Err(self.strange("a pipeline without results")),
+        Ok(outcomes)
+    }
+
+    /// Sends one request, and notes whether a transaction is open after it.
+    async fn request(
+        &mut self,
+        request: Json,
+    ) -> Result<std::result::Result<ReceivedResult, SqlError>> {
+        let results = self.pipeline(&[request, json!({"type": "get_autocommit"})]).await?;
+        self.note_autocommit(results.get(1));
+        self.outcome(results.into_iter().next())
+    }
+
+    fn outcome(
+        &self,
+        result: Option<PipelineResult>,
+    ) -> Result<std::result::Result<ReceivedResult, SqlError>> {
+        match result {
+            Some(PipelineResult { error: Some(error), .. }) => Ok(Err(error)),
+            Some(PipelineResult { response: Some(response), .. }) => {
+                Ok(Ok(response.result.unwrap_or_default()))
+            }
+            _ => Err(self.strange("a pipeline without results")),
+        }
+    }
+
+    fn note_autocommit(&mut self, result: Option<&PipelineResult>) {
+        if let Some(PipelineResult { response: Some(response), .. }) = result {
+            self.in_transaction = response.is_autocommit == Some(false);
         }
     }
 
@@ -147,9 +241,7 @@ impl Stream {
 
     async fn refresh_in_transaction(&mut self) -> Result<()> {
         let results = self.pipeline(&[json!({"type": "get_autocommit"})]).await?;
-        if let Some(PipelineResult::Ok { response }) = results.first() {
-            self.in_transaction = response["is_autocommit"] == json!(false);
-        }
+        self.note_autocommit(results.first());
         Ok(())
     }
 
@@ -165,16 +257,16 @@ impl Stream {
         let url = format!("{}/v3/cursor", self.base);
         let mut response = self.client.post_streaming(&url, &body).await?;
         let mut failed = None;
-        while let Some(line) = json_line(&url, &mut response).await? {
-            let part = match line["type"].as_str() {
+        while let Some(line) = json_line::<ReceivedLine>(&url, &mut response).await? {
+            let part = match line.kind.as_deref() {
                 None => {
-                    self.baton = line["baton"].as_str().map(str::to_owned);
+                    self.baton = line.baton;
                     continue;
                 }
-                Some("step_begin") => Part::Columns(names(&line["cols"])),
-                Some("row") => Part::Row(cells(&line["row"])),
+                Some("step_begin") => Part::Columns(names(line.cols)),
+                Some("row") => Part::Row(cells(line.row)),
                 Some("error" | "step_error") => {
-                    failed = serde_json::from_value(line["error"].clone()).ok();
+                    failed = line.error;
                     continue;
                 }
                 _ => continue,
@@ -238,13 +330,11 @@ impl Client {
             json!({"type": "close"}),
         ];
         let mut stream = self.stream();
-        match &stream.send(&requests).await?[..] {
-            [PipelineResult::Error { error }, ..] | [_, PipelineResult::Error { error }, ..] => {
-                Ok(Err(error.clone()))
-            }
-            [_, PipelineResult::Ok { response }, ..] => Ok(Ok(rows(&response["result"]))),
-            _ => Err(stream.strange("a pipeline without results")),
+        let mut results = stream.send(&requests).await?.into_iter();
+        if let Err(error) = stream.outcome(results.next())? {
+            return Ok(Err(error));
         }
+        Ok(stream.outcome(results.next())?.map(rows))
     }
 }
 
@@ -252,24 +342,19 @@ fn output_failed(message: String) -> SqlError {
     SqlError { code: codes::OUTPUT_FAILED.into(), extended_code: None, message, hint: None }
 }
 
-fn list(json: &Json) -> &[Json] {
-    json.as_array().map(Vec::as_slice).unwrap_or_default()
+fn names(columns: Vec<ReceivedColumn>) -> Vec<String> {
+    columns.into_iter().map(|column| column.name.unwrap_or_default()).collect()
 }
 
-fn names(columns: &Json) -> Vec<String> {
-    let name = |column: &Json| column["name"].as_str().unwrap_or_default().to_string();
-    list(columns).iter().map(name).collect()
+fn cells(row: Vec<ReceivedValue>) -> Vec<Value> {
+    row.into_iter().map(value).collect()
 }
 
-fn cells(row: &Json) -> Vec<Value> {
-    list(row).iter().map(from_json).collect()
-}
-
-fn rows(result: &Json) -> Rows {
+fn rows(result: ReceivedResult) -> Rows {
     Rows {
-        columns: names(&result["cols"]),
-        rows: list(&result["rows"]).iter().map(cells).collect(),
-        affected: result["affected_row_count"].as_u64().unwrap_or(0),
+        columns: names(result.cols),
+        rows: result.rows.into_iter().map(cells).collect(),
+        affected: result.affected_row_count,
     }
 }
 
@@ -289,15 +374,20 @@ fn to_json(value: &Value) -> Json {
 }
 
 pub fn from_json(json: &Json) -> Value {
+    ReceivedValue::deserialize(json).map_or(Value::Null, value)
+}
+
+fn value(received: ReceivedValue) -> Value {
     use base64::Engine as _;
-    let text = |key: &str| json[key].as_str().unwrap_or_default();
-    match text("type") {
-        "integer" => text("value").parse().map_or(Value::Null, Value::Integer),
-        "float" => json["value"].as_f64().map_or(Value::Null, Value::Real),
-        "text" => Value::Text(text("value").into()),
-        "blob" => {
-            let plain = text("base64").trim_end_matches('=');
-            let bytes = base64::engine::general_purpose::STANDARD_NO_PAD.decode(plain);
+    match (received.kind, received.value) {
+        (ReceivedType::Integer, Json::String(text)) => {
+            text.parse().map_or(Value::Null, Value::Integer)
+        }
+        (ReceivedType::Float, number) => number.as_f64().map_or(Value::Null, Value::Real),
+        (ReceivedType::Text, Json::String(text)) => Value::Text(text),
+        (ReceivedType::Blob, Json::String(text)) => {
+            let bytes =
+                base64::engine::general_purpose::STANDARD_NO_PAD.decode(text.trim_end_matches('='));
             Value::Blob(bytes.unwrap_or_default())
         }
         _ => Value::Null,
@@ -329,11 +419,12 @@ mod tests {
 
     #[test]
     fn a_result_is_read() {
-        let read = rows(&json!({
+        let result = json!({
             "cols": [{"name": "a", "decltype": null}],
             "rows": [[{"type": "integer", "value": "3"}], [{"type": "null"}]],
             "affected_row_count": 2,
-        }));
+        });
+        let read = rows(ReceivedResult::deserialize(result).unwrap());
         assert_eq!(read.columns, ["a"]);
         assert_eq!(read.rows, [[Value::Integer(3)], [Value::Null]]);
         assert_eq!(read.affected, 2);

@@ -205,7 +205,7 @@ impl ImportTarget {
                     let row = self.refused_row(packed, &failed).await;
                     return Err(describe_refusal(packed, &failed, row));
                 }
-                Err(failure) if is_too_large(&failure) => {
+                Err(failure) if failure.is_too_large() => {
                     let halves = packed.halves().ok_or_else(|| too_large(packed))?;
                     return Ok(Sent::Split(Box::new(halves)));
                 }
@@ -408,15 +408,6 @@ fn describe_refusal(packed: &Packed, failed: &StepError, row: Option<u64>) -> Fa
         counted(packed.from.rows as usize, "row")
     );
     Failure { exit, text: kept }
-}
-
-/// A node answers 413 with its error, and a proxy with a page of its own.
-fn is_too_large(failure: &client::Failure) -> bool {
-    match failure {
-        client::Failure::Refused(refusal) => refusal.status == 413,
-        client::Failure::Strange { status, .. } => *status == 413,
-        _ => false,
-    }
 }
 
 /// The failure of a transaction that is too large and cannot be split.

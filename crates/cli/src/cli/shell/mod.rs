@@ -10,6 +10,8 @@
 //! Transactions span statements, and the prompt shows an open one. After a lost connection the shell reports the
 //! transaction's outcome, or that it is unknown.
 //!
+//! A script's consecutive writes within a transaction share a request, because a round trip takes longer than an insert.
+//!
 //! `.dump` and all formats but `table` are streamed. A table needs all rows for its column widths, so one beyond the
 //! node's limit fails with `RESPONSE_TOO_LARGE`.
 //!
@@ -22,7 +24,7 @@ mod edit;
 mod split;
 pub(crate) mod table;
 
-use std::io::{BufRead, IsTerminal};
+use std::io::{BufRead, BufReader, IsTerminal};
 use std::time::{Duration, Instant};
 
 use crate::text::{InvalidBytes, TextReader};
@@ -41,14 +43,22 @@ use split::{Script, ScriptInput};
 
 /// A statement may run for minutes (schema steps do).
 const TIMEOUT: Duration = Duration::from_secs(900);
-/// Bytes that are printed at once.
+/// Bytes that are read or printed at once.
 const PIECE: usize = 32 << 10;
+/// The most statements in one request. More of them are hardly faster.
+const MAX_BATCH: usize = 100;
 
 /// Runs SQL on a node.
 pub(crate) fn run(arguments: &ShellArgs) -> Outcome {
     let client = arguments.node.client(TIMEOUT)?;
     let stream = client.stream();
-    let mut shell = ShellSession { client, stream, format: arguments.format, timer: false };
+    let mut shell = ShellSession {
+        client,
+        stream,
+        format: arguments.format,
+        timer: false,
+        max_batch: MAX_BATCH,
+    };
     block_on(async move {
         match &arguments.command {
             Some(text) => shell.lines(whole_lines(text.as_bytes()), false).await,
@@ -63,6 +73,8 @@ struct ShellSession {
     stream: Stream,
     format: Format,
     timer: bool,
+    /// It is lowered when a node or a proxy refuses a request as too large.
+    max_batch: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,9 +92,10 @@ impl ShellSession {
         const HINT: &str = "  hint: to load a dump that fails here, run `sqlite3 dump.db < FILE`, and then \
                             `syncline import URL --sqlite dump.db`";
         let mut start = String::new();
-        let lines = whole_lines(std::io::stdin().lock()).zip(0..).map(|(line, at)| {
-            if let (Ok(line), 0..2) = (&line, at) {
-                start.extend(line.split_whitespace().take(4));
+        let input = BufReader::with_capacity(PIECE, std::io::stdin().lock());
+        let lines = whole_lines(input).zip(0..).map(|(line, at)| {
+            if let (Ok(text), 0..2) = (&line.text, at) {
+                start.extend(text.split_whitespace().take(4));
             }
             line
         });
@@ -103,35 +116,87 @@ impl ShellSession {
 
     /// Runs lines to their end or to the first error, which names its line if `numbered`. The last
     /// statement needs no `;`.
-    async fn lines(
-        &mut self,
-        lines: impl Iterator<Item = Result<String, Failure>>,
-        numbered: bool,
-    ) -> Outcome {
+    async fn lines(&mut self, lines: impl Iterator<Item = ScriptLine>, numbered: bool) -> Outcome {
         let mut script = Script::default();
-        for line in lines {
-            let statements = match script.take(&line?) {
-                ScriptInput::Command(line) => match self.command(&line).await? {
-                    CommandResult::Succeeded => continue,
-                    CommandResult::Failed => return Ok(Exit::No),
-                    CommandResult::End => return self.script_ends(),
-                },
-                ScriptInput::Statements(statements) => statements,
-            };
-            for (at, sql) in statements {
-                let exit = self.statement(&sql, numbered.then_some(at)).await?;
-                if exit != Exit::Yes {
-                    return Ok(exit);
+        let mut pending = Vec::new();
+        for ScriptLine { text, is_next_ready } in lines {
+            let mut input = text.map(|text| script.take(&text));
+            if let Ok(ScriptInput::Statements(statements)) = &mut input {
+                pending.append(statements);
+                // Never wait for input with statements pending: its writer may be waiting for their output.
+                if is_next_ready {
+                    continue;
                 }
             }
-        }
-        if let Some((at, sql)) = script.rest() {
-            let exit = self.statement(sql, numbered.then_some(at)).await?;
+            let exit = self.statements(&std::mem::take(&mut pending), numbered).await?;
             if exit != Exit::Yes {
                 return Ok(exit);
             }
+            if let ScriptInput::Command(line) = input? {
+                match self.command(&line).await? {
+                    CommandResult::Succeeded => {}
+                    CommandResult::Failed => return Ok(Exit::No),
+                    CommandResult::End => return self.script_ends(),
+                }
+            }
         }
-        self.script_ends()
+        pending.extend(script.rest().map(|(at, sql)| (at, sql.to_owned())));
+        match self.statements(&pending, numbered).await? {
+            Exit::Yes => self.script_ends(),
+            exit => Ok(exit),
+        }
+    }
+
+    /// Runs statements up to the first error. Each comes with its line.
+    async fn statements(&mut self, mut rest: &[(usize, String)], numbered: bool) -> Outcome {
+        while let [(at, sql), ..] = rest {
+            let batch = self.next_batch(rest);
+            let exit = if batch.len() > 1 {
+                match self.stream.execute_all(&batch).await {
+                    Err(failure) if failure.is_too_large() => {
+                        self.max_batch = batch.len() / 2;
+                        continue;
+                    }
+                    outcomes => self.report_all(outcomes?, rest, numbered)?,
+                }
+            } else {
+                self.statement(sql, numbered.then_some(*at)).await?
+            };
+            if exit != Exit::Yes {
+                return Ok(exit);
+            }
+            rest = &rest[batch.len().max(1)..];
+        }
+        Ok(Exit::Yes)
+    }
+
+    /// The first statements that can share a request. None of them commits, so a lost answer leaves no doubt about what
+    /// is stored. None returns rows, which would share one response's limit.
+    fn next_batch<'s>(&self, statements: &'s [(usize, String)]) -> Vec<&'s str> {
+        if !self.stream.in_transaction() || self.timer {
+            return Vec::new();
+        }
+        let only_writes = |sql: &&str| {
+            begins_with(sql, &["INSERT", "REPLACE", "UPDATE", "DELETE"])
+                && !sql.to_ascii_uppercase().contains("RETURNING")
+        };
+        let texts = statements.iter().map(|(_, sql)| sql.as_str());
+        texts.take(self.max_batch).take_while(only_writes).collect()
+    }
+
+    /// Prints what the first of `statements` gave.
+    fn report_all(
+        &self,
+        outcomes: Vec<Result<Rows, SqlError>>,
+        statements: &[(usize, String)],
+        numbered: bool,
+    ) -> Outcome {
+        let results = outcomes.iter().flatten().map(|rows| table::render(rows, self.format));
+        print_data(&String::from_iter(results))?;
+        let Some(Err(error)) = outcomes.last() else { return Ok(Exit::Yes) };
+        let (at, _) = statements[outcomes.len() - 1];
+        note(words(error, numbered.then_some(at)));
+        Ok(exit_of(error))
     }
 
     /// Fails if the script left a transaction open, because its changes are rolled back.
@@ -313,14 +378,20 @@ fn exit_of(error: &SqlError) -> Exit {
     if error.code == codes::OUTCOME_UNKNOWN { Exit::Unknown } else { Exit::No }
 }
 
+struct ScriptLine {
+    text: Result<String, Failure>,
+    /// Whether the next line can be read without waiting.
+    is_next_ready: bool,
+}
+
 /// The lines of a script. Only the LF between them is taken: a CR before it may belong to a text.
-fn whole_lines(script: impl BufRead) -> impl Iterator<Item = Result<String, Failure>> {
-    let text = std::io::BufReader::new(TextReader::new(script, encoding_rs::UTF_8));
+fn whole_lines(script: impl BufRead) -> impl Iterator<Item = ScriptLine> {
+    let mut input = BufReader::with_capacity(PIECE, TextReader::new(script, encoding_rs::UTF_8));
     let refuse = |message: String| {
         let hint = "convert the script to UTF-8, for example with iconv, and write binary values as x'...'";
         Failure::new(Exit::No, codes::SCRIPT_ENCODING, &message, hint)
     };
-    text.split(b'\n').zip(1..).map(move |(line, at)| match line {
+    let decode = move |line: std::io::Result<Vec<u8>>, at: u64| match line {
         Ok(line) if line.contains(&0) => Err(refuse(format!(
             "line {at} has a zero byte, as in UTF-32, or in UTF-16 without a byte order mark"
         ))),
@@ -329,6 +400,10 @@ fn whole_lines(script: impl BufRead) -> impl Iterator<Item = Result<String, Fail
             let Some(invalid) = InvalidBytes::of(&error) else { return Err(error.into()) };
             Err(refuse(format!("line {at} {invalid}")))
         }
+    };
+    (1..).map_while(move |at| {
+        let line = (&mut input).split(b'\n').next()?;
+        Some(ScriptLine { text: decode(line, at), is_next_ready: input.buffer().contains(&b'\n') })
     })
 }
 
