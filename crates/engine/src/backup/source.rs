@@ -120,9 +120,9 @@ impl Database {
     /// Any node may come to lead, and must then continue the backup, or restore it.
     fn all_read_patches(&self) -> bool {
         let shared = self.shared();
-        // A single backup has no port at which a copy could report, and ends before the wait for reports does.
-        if lock(&shared.backup).host == Host::SingleBackup {
-            return shared.membership.state().file.record.roster.followers.is_empty();
+        // The roster lists the followers that can take over, so a start need not wait for their reports.
+        if shared.membership.has_own_disk() {
+            return shared.known_copies_support(Capability::BackupPatches);
         }
         shared.all_copies_support(Capability::BackupPatches)
     }

@@ -20,9 +20,11 @@ impl Shared {
         if !has_own_disk && self.options.advertise.is_empty() {
             return false;
         }
-        if !self.have_copies_reported() {
-            return false;
-        }
+        self.have_copies_reported() && self.known_copies_support(capability)
+    }
+
+    /// The same for the copies that have reported, and the followers that the roster lists.
+    pub(crate) fn known_copies_support(&self, capability: Capability) -> bool {
         let state = self.membership.state();
         let registry = lock(&self.readers);
         let followers = &state.file.record.roster.followers;
