@@ -60,7 +60,8 @@ class Answer:
 def _decode_object(item: dict[str, Any]) -> Any:
     kind = item.get("type")
     if kind is None:
-        return item
+        # Converting it here frees it at once, so the garbage collector need not visit all of a long batch.
+        return _result(item) if "affected_row_count" in item else item
     if kind == "row":
         return tuple(item["row"])
     if kind == "integer":
@@ -94,7 +95,7 @@ def pipeline(body: bytes) -> Answer:
             continue
         response = entry["response"]
         if response["type"] == "execute":
-            answer.results.append(_result(response["result"]))
+            answer.results.append(response["result"])
         elif response["type"] == "sequence":
             answer.results.append(Result())
         elif response["type"] == "batch":
@@ -105,15 +106,14 @@ def pipeline(body: bytes) -> Answer:
 
 
 def _add_batch(answer: Answer, batch: dict[str, Any]) -> None:
-    for result, error in zip(batch["step_results"], batch["step_errors"], strict=True):
-        answer.results.append(None if result is None else _result(result))
-        if error is not None and answer.error is None:
-            answer.error = from_json(error)
+    answer.results += batch["step_results"]
+    if answer.error is None and (error := next(filter(None, batch["step_errors"]), None)):
+        answer.error = from_json(error)
 
 
 def _result(result: dict[str, Any]) -> Result:
     rowid = result["last_insert_rowid"]
-    rows = list(map(tuple, result["rows"]))
+    rows = result["rows"] and list(map(tuple, result["rows"]))
     return Result(result["cols"], rows, result["affected_row_count"], None if rowid is None else int(rowid))
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from json.encoder import encode_basestring as quote
 from typing import Any
 
-from .adapters import adapt
+from .adapters import adapt, adapters
 from .errors import ProgrammingError
 from .statement import Statement
 
@@ -16,6 +16,8 @@ NEVER = '{"type":"or","conds":[]}'
 """A condition that never holds."""
 
 _NULL = '{"type":"null"}'
+_MAX_PLAIN = 2**63 - 1
+_MIN_PLAIN = -_MAX_PLAIN
 
 
 def statement(sql: str, arguments: str = "") -> str:
@@ -45,13 +47,17 @@ def succeeded(step_index: int) -> str:
 
 
 def with_stored_sql(sql: str, request: str) -> list[str]:
-    """Wraps a request whose steps come from `stored_statement`. An earlier attempt may have left its text stored."""
+    """Wraps a request whose steps come from `stored_steps`. An earlier attempt may have left its text stored."""
     forget = '{"type":"close_sql","sql_id":0}'
     return [forget, f'{{"type":"store_sql","sql_id":0,"sql":{quote(sql)}}}', request, forget]
 
 
-def stored_statement(arguments: str) -> str:
-    return f'{{"sql_id":0,"want_rows":false{arguments}}}'
+def stored_steps(rows: Iterable[str], first_index: int) -> list[str]:
+    """A step for each row's arguments, which runs if the step before it has succeeded."""
+    return [
+        f'{{"stmt":{{"sql_id":0,"want_rows":false{row}}},"condition":{succeeded(before) if before >= 0 else "null"}}}'
+        for before, row in enumerate(rows, start=first_index - 1)
+    ]
 
 
 def arguments(target: Statement, parameters: Any) -> str:
@@ -66,8 +72,28 @@ def arguments(target: Statement, parameters: Any) -> str:
         parameters = [parameters[index] for index in range(len(parameters))]
     if not parameters:
         return ""
+    if plain := _plain_arguments(parameters):
+        return plain
     values = [_value(value, place) for place, value in enumerate(parameters, start=1)]
     return f',"args":[{",".join(values)}]'
+
+
+def _plain_arguments(parameters: Iterable[Any]) -> str | None:
+    """Plain JSON is faster to write and to read. Returns None if a value needs an adapter, or its type."""
+    values = []
+    for value in parameters:
+        kind = type(value)
+        if kind in adapters:
+            return None
+        if kind is str:
+            values.append(quote(value))
+        elif (kind is int or kind is float) and _MIN_PLAIN <= value <= _MAX_PLAIN:
+            values.append(repr(value))
+        elif value is None:
+            values.append("null")
+        else:
+            return None
+    return f',"plain_args":[{",".join(values)}]'
 
 
 def _named_arguments(target: Statement, parameters: Any) -> str:

@@ -442,9 +442,7 @@ class Executor:
         if not self.in_transaction:
             steps.append(encode.step(encode.statement(begin or "BEGIN IMMEDIATE")))
         first_row = len(steps)
-        for arguments in rows:
-            condition = encode.succeeded(len(steps) - 1) if steps else None
-            steps.append(encode.step(encode.stored_statement(arguments), condition))
+        steps += encode.stored_steps(rows, first_row)
         if commits:
             steps.append(encode.step(encode.statement("COMMIT"), encode.succeeded(0)))
         requests = encode.with_stored_sql(statement.sql, encode.batch(steps))
