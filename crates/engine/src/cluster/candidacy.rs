@@ -35,7 +35,7 @@ use syncline_protocol::order::grant::{
 use syncline_store::Source;
 use syncline_transport::message::PeerRequest;
 
-use super::founding::ApplicationFile;
+use super::founding::{ApplicationFile, ensure_files_are_known};
 use super::restore_point::restore_point;
 use crate::backup::recover_as_candidate;
 use crate::database::Database;
@@ -87,8 +87,9 @@ impl Candidacy {
             return Err(refusal(ElectionBlocker::NotMember));
         }
         self.ensure_nearly_caught_up(&ballots)?;
+        let nodes = manager.presence.nodes();
         if let Some(file) = file.filter(|_| self.record.complete.is_none()) {
-            file.ensure_may_found(name, &manager.presence.nodes())?;
+            file.ensure_may_found(name, &nodes)?;
         }
         // A restored copy has epochs of its own, and the term of step 2 must be above those.
         if self.is_database_new(&ballots)? {
@@ -97,7 +98,10 @@ impl Candidacy {
                 return Err(copy_lost());
             }
             let has_copy = match file {
-                Some(file) => file.found(database).map(|()| true)?,
+                Some(file) => {
+                    ensure_files_are_known(name, &self.wanted.members, &nodes)?;
+                    file.found(database).map(|()| true)?
+                }
                 None => recover_as_candidate(database, point)?,
             };
             if has_copy {

@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicBool;
 
 use syncline_backup::Scratch;
+use syncline_base::change::member::Contact;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_manager::report::Neighbour;
@@ -34,6 +35,21 @@ pub(super) fn first_start_conflict(database: &str, nodes: &[Neighbour]) -> Optio
     Some(Error::diverged(codes::HISTORIES_UNRELATED, message).hint(
         "keep the file on one machine, and move it away on the others, with its -wal and -shm",
     ))
+}
+
+/// Fails unless each member has said which file it has. A member answers a candidate before its heartbeats say so, and
+/// a first copy outranks every file, even one that an operator has chosen later.
+pub(super) fn ensure_files_are_known(
+    database: &str,
+    members: &[Contact],
+    nodes: &[Neighbour],
+) -> Result<()> {
+    let has_reported = |member: &Contact| {
+        nodes.iter().any(|it| it.contact.name == member.name && it.copies.contains_key(database))
+    };
+    let Some(unknown) = members.iter().find(|it| !has_reported(it)) else { return Ok(()) };
+    let message = format!("{} has not said yet whether it has a file for {database}", unknown.name);
+    Err(Error::retry(codes::NOT_READY, message).hint("see the log of that node"))
 }
 
 impl ApplicationFile {
@@ -84,5 +100,25 @@ impl ApplicationFile {
             }
             Replica::adopt_file(&follower.shared, &mut follower.replica, &built)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use syncline_manager::report::CopyReport;
+
+    use super::*;
+
+    #[test]
+    fn a_member_that_has_not_reported_may_have_another_file() {
+        let members = ["a", "b"].map(|name| Contact { name: name.into(), ..Contact::default() });
+        let mut nodes =
+            members.clone().map(|contact| Neighbour { contact, ..Neighbour::default() });
+        for node in 0..nodes.len() {
+            let refusal = ensure_files_are_known("main", &members, &nodes).unwrap_err();
+            assert!(refusal.message().starts_with(&members[node].name), "{refusal}");
+            nodes[node].copies.insert_mut("main".into(), CopyReport::default());
+        }
+        ensure_files_are_known("main", &members, &nodes).unwrap();
     }
 }
