@@ -136,6 +136,20 @@ static int synclineIndexControl(unixFile*, int, void*);
   if( rc==SQLITE_IOERR_SHMLOCK ) return rc;
 ",
     ),
+    // Read locks that outlast their statements.
+    ("  int aLock[SQLITE_SHM_NLOCK];  /* # shared locks", "  u32 keptLocks;\n"),
+    (
+        "/*\n** Apply posix advisory locks for all bytes from ofst through ofst+n-1.",
+        include_str!("sqlite/kept_locks.c"),
+    ),
+    (
+        " ){\n    int res;\n    /* Initialize the locking parameters */\n",
+        " && !synclineSkipsLock(pShmNode, lockType, ofst, n)",
+    ),
+    (
+        "    if( res==-1 ){\n#if defined(SQLITE_ENABLE_SETLK_TIMEOUT) && SQLITE_ENABLE_SETLK_TIMEOUT==1\n      rc = (pFile->iBusyTimeout",
+        "    if( res==0 ) pShmNode->keptLocks &= ~synclineLockBits(ofst, n);\n",
+    ),
     // A full disk: file controls that allocate a commit's growth, and a note of which file has found no space.
     (
         "/*\n** Write data from a buffer into a file.  Return SQLITE_OK on success\n** or some other error code on failure.\n*/\nstatic int unixWrite(",
