@@ -10,6 +10,7 @@
 //! transaction can never be resumed. CHECK binds the rest to the database and the caller. It is no signature and needs
 //! none: a resumed stream is a new one of an authenticated caller, who could also name its receipt in a header.
 
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::fmt::Write;
 
@@ -20,6 +21,7 @@ use crate::auth::principal::Principal;
 
 const KEY_DIGITS: usize = 32;
 const IN_TRANSACTION: &str = "-t";
+const KEYS_PER_SYSTEM_CALL: usize = 256;
 
 /// A node knows the used batons of at least so many of its latest streams.
 const REMEMBERED_STREAMS: usize = 1 << 16;
@@ -51,9 +53,17 @@ impl Audience<'_> {
 }
 
 pub(super) fn random_key() -> u128 {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).expect("the operating system has randomness");
-    u128::from_ne_bytes(bytes)
+    thread_local! {
+        static UNUSED: RefCell<Vec<[u8; 16]>> = const { RefCell::new(Vec::new()) };
+    }
+    UNUSED.with_borrow_mut(|unused| {
+        if unused.is_empty() {
+            unused.resize(KEYS_PER_SYSTEM_CALL, [0; 16]);
+            getrandom::fill(unused.as_flattened_mut())
+                .expect("the operating system has randomness");
+        }
+        u128::from_ne_bytes(unused.pop().expect("it was just filled"))
+    })
 }
 
 pub(super) fn short(key: u128) -> String {
