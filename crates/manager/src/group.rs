@@ -154,13 +154,12 @@ impl Manager {
 
     /// Resolves when the voter's storage has failed.
     pub async fn failure(&self) -> Error {
-        let mut metrics = self.raft.metrics();
-        if let Ok(last) = metrics.wait_for(|metrics| metrics.running_state.is_err()).await
-            && let Err(why) = &last.running_state
-        {
-            return failed(why);
+        // This channel closes with the voter's task. The full metrics would wake the caller at every heartbeat.
+        let _ = self.raft.server_metrics().wait_for(|_| false).await;
+        match &self.raft.metrics().borrow().running_state {
+            Err(why) => failed(why),
+            Ok(()) => failed("its task has ended"),
         }
-        failed("its task has ended")
     }
 
     pub(super) fn membership(&self) -> Arc<StoredMembership<u64, Contact>> {
