@@ -26,6 +26,7 @@ usual_steps() {
     bench transactions 500 transactions --scale "$(size 8 1)"
     delayed bench transactions 300 transactions --scale "$(size 8 1)" --only ', 1 client|TPC-B, 16|one batch|1 ms before'
     both bench http 25 http --connections 64
+    [ -z "${BENCH_RQLITED:-}" ] || runs=5 seconds=1 timed rqlite 130 bench/rqlite/run "$program"
     seconds=1 both timed python 90 bench/python/run "$program" --rows "$(size 100000 2000)"
     both bench import 20 import
     both bench cluster 50 cluster --only throughput --hiqlite "$hiqlite"

@@ -1,7 +1,6 @@
 """A blog behind `syncline run --publish`, beside nginx, a `quorum` cluster and PostgreSQL."""
 
 import argparse
-import json
 import os
 import signal
 import subprocess
@@ -10,7 +9,6 @@ import time
 from contextlib import suppress
 from functools import partial
 from http.client import HTTPException
-from pathlib import Path
 from statistics import median
 
 import figures
@@ -18,7 +16,8 @@ import setups
 from node import PATIENCE, Refused, request
 from published import wait_until_whole
 from scene import Scene
-from setups import leader_first, port_of
+from setups import leader_first
+from turns import alternate, median_loads
 
 ARTICLES = 10_000
 ARTICLES_PER_MEGABYTE = 1000
@@ -31,34 +30,6 @@ VISIT = "/visit", {}
 INSERT = "/main/v1/execute", {"stmt": {"sql": "INSERT INTO visits (article) VALUES (1)"}}
 
 publish = partial(figures.publish, area="published")
-
-
-def load(clients, port, path, body=None):
-    """Returns the rate and the median latency of one second of requests, none of which may fail."""
-    command = ["wrk", "--threads=1", f"--connections={clients}", "--duration=1s", "--timeout=30s"]
-    command += ["--script", Path(__file__).with_name("load.lua"), f"http://127.0.0.1:{port}{path}"]
-    if body is not None:
-        command += ["--", json.dumps(body)]
-    outcome = json.loads(subprocess.check_output(command, text=True).splitlines()[-1])
-    assert outcome["errors"] == 0, f"{outcome['errors']} requests for {path} failed at port {port}"
-    assert outcome["rate"] > 0, f"no request for {path} was answered at port {port}"
-    return outcome
-
-
-def alternate(sides, turns):
-    """Returns the results of each side. They take turns, because the speed of a shared machine drifts."""
-    results = {name: [] for name in sides}
-    for turn in range(turns):
-        for name in reversed(sides) if turn % 2 else sides:
-            results[name].append(sides[name]())
-    return results
-
-
-def median_loads(loads, figure, settings):
-    """`loads` has the arguments of `load` for each side. The first turn only warms up."""
-    sides = {name: partial(load, *arguments) for name, arguments in loads.items()}
-    results = alternate(sides, 1 + settings.runs * max(1, round(settings.seconds)))
-    return {name: median(it[figure] for it in outcomes[1:]) for name, outcomes in results.items()}
 
 
 def compare_rates(what, clients, path, ports, baseline, settings):
@@ -89,7 +60,7 @@ def measure_write(scene, settings):
     loads = {
         "gated": (1, leader.port, *VISIT),
         "direct": (1, leader.application_port, *VISIT),
-        "quorum": (1, port_of(setups.quorum_cluster(scene).leader_first()[0]), *INSERT),
+        "quorum": (1, setups.quorum_cluster(scene).leader_first()[0].port, *INSERT),
     }
     gated, direct, insert = median_loads(loads, "milliseconds", settings).values()
     added = gated - direct
@@ -139,7 +110,7 @@ def measure_failover(scene, settings):
 
     def served():
         leader, follower, _ = quorum.leader_first()
-        seconds = seconds_without_leader(leader.kill, port_of(follower), INSERT)
+        seconds = seconds_without_leader(leader.kill, follower.port, INSERT)
         leader.start()
         quorum.wait_until_well()
         return seconds

@@ -129,12 +129,8 @@ def quorum_cluster(scene):
     folder.mkdir()
     quorum = nodes.Cluster(scene, folder, LEASE)
     create = "CREATE TABLE visits (id INTEGER PRIMARY KEY, article BIGINT NOT NULL)"
-    request(port_of(quorum.leader_first()[0]), "/main/v1/execute", {"stmt": {"sql": create}})
+    request(quorum.leader_first()[0].port, "/main/v1/execute", {"stmt": {"sql": create}})
     return quorum
-
-
-def port_of(node):
-    return int(node.url.rpartition(":")[2])
 
 
 def blog_on_postgres(scene, articles):

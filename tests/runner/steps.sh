@@ -92,7 +92,7 @@ lint_shell() {
 
 lint_python() {
     local tools=$PWD/target/clients/driver own_rules=(tests/storm packaging/pgo bench/builds)
-    local package_rules=(--config pyproject.toml . ../../bench/{python,mirror,published,logs,tables})
+    local package_rules=(--config pyproject.toml . ../../bench/{python,mirror,published,rqlite,logs,tables})
     package_rules+=(../../tests/{applications,mirror,logs} ../../examples/{python,application})
     if [ ! -e "$tools/installed" ]; then
         skip "lint of the Python files: ruff is not installed: ./test --install"

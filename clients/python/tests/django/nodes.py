@@ -46,7 +46,8 @@ class Node:
     def __init__(self, stack: ExitStack, folder: Path, name: str) -> None:
         self.name = name
         self.folder = folder
-        self.url = f"http://127.0.0.1:{reserve_port(stack)}"
+        self.port = reserve_port(stack)
+        self.url = f"http://127.0.0.1:{self.port}"
         self.admin = f"http://127.0.0.1:{reserve_port(stack)}"
         self.peer_port = reserve_port(stack)
         self.process: subprocess.Popen | None = None
