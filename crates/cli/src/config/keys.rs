@@ -210,12 +210,12 @@ declare_keys! {
             address that the current writer advertises, read from the backing database."),
         [.default DEFAULT] key("databases.*.default", Bool, None, "Whether clients reach this database \
             without `/NAME` in the URL. Default: true if it is the only database; once tenants exist, only for Syncline's own commands and drivers."),
-        [ORDER] key("databases.*.order", Choice(&["leader", "manager", "raft", "clock", "source"]), Some("leader"), "ORDER: what decides the order of writes."),
-        [.acknowledge ACKNOWLEDGE] key("databases.*.acknowledge", Acknowledge, Some("disk"), "ACKNOWLEDGE: when a write is \
+        [ORDER] key("databases.*.order", Choice(&["leader", "manager", "raft", "clock", "source"]), Some("leader"), "What decides the order of writes."),
+        [.acknowledge ACKNOWLEDGE] key("databases.*.acknowledge", Acknowledge, Some("disk"), "When a write is \
             reported as successful: `memory`, `disk`, `{ followers = N }`, `all` or `quorum`. Under \
             `leader` the default is one follower, and a promoted follower keeps its leader's level. \
             A mirror with `quorum` belongs to the cluster, and needs `syncline run --publish`."),
-        [.ship SHIP] key("databases.*.ship", Choice(&["shared", "pull", "stream", "push", "queue"]), Some("shared"), "SHIP: how commits reach other nodes. Under `leader` the default is `stream`."),
+        [.ship SHIP] key("databases.*.ship", Choice(&["shared", "pull", "stream", "push", "queue"]), Some("shared"), "How commits reach other nodes. Under `leader` the default is `stream`."),
         [.follow FOLLOW] key("databases.*.follow", List, Some(""),
             "The nodes to replicate from. The follower uses the first one that is the leader or is connected to it."),
         [.queue QUEUE] secret("databases.*.queue", Queue, "The queue of the presets `relay` and `writers`: `http(s)://NODE[/DATABASE]`, `nats://HOST:4222`, `kafka://HOST:9092` or `sqs://REGION/PREFIX`. Under another preset, the node that leads publishes its commits there. Only credentials and parameters are hidden."),
@@ -228,9 +228,9 @@ declare_keys! {
             "Followers with `ship = \"push\"`, which this node connects to."),
         [.on_timeout] key("databases.*.on_timeout", Choice(&["unknown", "degrade"]), Some("unknown"),
             "When too few followers confirm a write in time: fail it as unknown, or acknowledge at `disk` until they are back."),
-        [TOPOLOGY] key("databases.*.topology", Choice(&["star", "ring", "mesh"]), Some("star"), "SHIP: a label for the \
+        [TOPOLOGY] key("databases.*.topology", Choice(&["star", "ring", "mesh"]), Some("star"), "A label for the \
             replication topology. Each node's `follow` sets the actual topology."),
-        [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: how conflicting writes are resolved."),
+        [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "How conflicting writes are resolved."),
         [.transactions] key("databases.*.transactions", Choice(&["serial", "concurrent"]), Some("serial"),
             "Whether interactive write transactions run one at a time, or side by side as after `BEGIN CONCURRENT`. Concurrent ones may need a retry."),
         [.read READ] key("databases.*.read", Choice(&["latest", "any"]), Some("any"),
@@ -262,11 +262,11 @@ declare_keys! {
             reads of the file. The application's transactions between them become one commit."),
         [MIRROR_LINGER] key("databases.*.mirror.linger", Duration, Some("1s"), "How long the file stays open after the application has closed it. Each reopening reads the whole file, so raise it if the application connects for each request. `run` decides by itself, unless this exceeds a second."),
         [MIRROR_MAX_DELETE] key("databases.*.mirror.max_delete", Text, Some("20%"), "If a file that was emptied, or whose history is uncertain, lacks more than this share of all rows, or this number of rows, the mirror waits for `syncline resolve`."),
-        [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader polls the backing database when nothing wakes it."),
-        [.full_every] key("databases.*.heal.full_every", Duration, Some("5m"), "HEAL: how often a copy checks \
+        [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "How often a reader polls the backing database when nothing wakes it."),
+        [.full_every] key("databases.*.heal.full_every", Duration, Some("5m"), "How often a copy checks \
             all its rows against its digest. Applying new commits restarts this timer, but the check is \
             never delayed beyond four times this interval."),
-        [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: whether the periodic \
+        [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "Whether the periodic \
             check rebuilds the copy only when it differs from its source, or always."),
         [.keep_for LOG_KEEP_FOR] key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log. Unless you set it, a `copy_file` keeps only those that somebody lacks."),
         [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, even if a reader still needs it."),

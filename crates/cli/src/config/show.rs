@@ -169,7 +169,6 @@ check_every = "40s"
 full_every = "5m"
 ```
 
-Each database answers five questions (see [how it works](../start/how-it-works.md)): `order`, `acknowledge`,
-`ship` with `topology`, `merge`, and the section `heal`. A `preset` names the combinations that
-people want.
+A `preset` chooses a database's `order`, `acknowledge`, `ship` and `merge`.
+[How it works](../start/how-it-works.md) explains these settings and the section `heal`.
 "#;
