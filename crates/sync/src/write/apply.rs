@@ -284,14 +284,16 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     }
 
     /// Removes rows; those without a key all at once, because each batch reads the whole table to find its own.
-    pub fn remove(&mut self, keys: &[Key]) -> Result<()> {
+    pub fn remove(&mut self, mut keys: &[Key]) -> Result<()> {
         self.flush()?;
-        let at_once = match self.pair.plan_b().is_multiset() {
-            true => keys.len().max(1),
-            false => self.tuner.size(),
-        };
-        for keys in keys.chunks(at_once) {
-            self.write(SubBatch { puts: &[], deletes: keys })?;
+        while !keys.is_empty() {
+            let fitting = self.writing.rate.batch_bytes / keys[0].len().max(1);
+            let size = match self.pair.plan_b().is_multiset() {
+                true => keys.len(),
+                false => self.tuner.size().min(fitting).clamp(1, keys.len()),
+            };
+            let deletes = keys.split_off(..size).expect("so many keys are left");
+            self.write(SubBatch { puts: &[], deletes })?;
         }
         Ok(())
     }

@@ -19,8 +19,8 @@ use crate::job::context::WriteContext;
 use crate::job::{NewRows, Saving, Scan, TableJob, Trust};
 use crate::sides::Sides;
 
-/// Keyless rows per delete. Each delete scans the whole table.
-const MULTISET_GROUP: usize = 100_000;
+/// The keys that the writer gets at once, to delete them in batches of its own size.
+const DELETE_GROUP: usize = 100_000;
 /// Bytes per buffer.
 const PIECE: usize = 256 << 10;
 /// Buffers that the reader may be ahead.
@@ -199,10 +199,9 @@ pub(crate) fn remove(
         writer.begin_anew(job.position.unknown());
     }
     let (mut keys, is_multiset) = (Vec::new(), job.pair.plan_b().is_multiset());
-    let group = if is_multiset { MULTISET_GROUP } else { LOOKED_UP };
     let mut remove = |key| {
         keys.push(key);
-        if keys.len() >= group { writer.remove(&std::mem::take(&mut keys)) } else { Ok(()) }
+        if keys.len() >= DELETE_GROUP { writer.remove(&std::mem::take(&mut keys)) } else { Ok(()) }
     };
     match is_multiset {
         true => job.work.each_delete_last_first(&mut remove)?,
