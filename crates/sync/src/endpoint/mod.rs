@@ -57,6 +57,7 @@ mod skipped;
 pub(crate) mod sort;
 pub mod sqlite;
 pub mod survey;
+pub(crate) mod suspect;
 pub mod table;
 #[cfg(test)]
 mod tests;

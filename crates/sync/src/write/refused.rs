@@ -2,11 +2,12 @@
 //!
 //! ```text
 //!   a batch is refused ─▶ its halves ─▶ … ─▶ one row: held, and the rest is there
+//!   … and B names the row ─▶ the rows before it, that row alone, and the halves of the rest
 //!   … because parents are missing ─▶ one look at B tells which rows: all held at once
 //!   … and again, and again ─▶ the cause is not single rows: skipped and reported
 //! ```
 //!
-//! Isolating one row takes about ten batches. So the budget is [`MAX_BISECTED`] rows, plus one for every ten that B
+//! Isolating one row takes up to about ten batches. So the budget is [`MAX_BISECTED`] rows, plus one for every ten that B
 //! accepts. After that, refused batches are skipped whole, and retried at the end if the budget has grown. A batch with
 //! a transient error, such as a unique value of a row yet to be deleted, is held whole instead, because held rows are
 //! retried together.
@@ -16,7 +17,7 @@ use std::time::Duration;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
-use crate::endpoint::{Key, Row};
+use crate::endpoint::{Key, Row, suspect};
 
 use super::apply::{SubBatch, TableWriter};
 use crate::compare::work::Spool;
@@ -43,12 +44,19 @@ const SAVE_EVERY: usize = 500;
 /// Sending a row of this size again costs more than a round trip.
 const MAX_BISECTED_ROW_BYTES: usize = 16 << 10;
 
-/// The halves of a refused batch, or its single rows if they are large.
-fn split(part: SubBatch<'_>) -> Vec<SubBatch<'_>> {
+/// The parts in which a refused batch is tried again: single rows if they are large, and else at least halves.
+fn split<'r>(part: SubBatch<'r>, error: &Error) -> Vec<SubBatch<'r>> {
     if part.deletes.is_empty() && part.bytes() / part.len() > MAX_BISECTED_ROW_BYTES {
         return part.puts.chunks(1).map(|puts| SubBatch { puts, deletes: &[] }).collect();
     }
-    <[_; 2]>::from(part.halves()).to_vec()
+    let Some(at) = suspect::of(error).filter(|at| *at < part.puts.len()) else {
+        return <[_; 2]>::from(part.halves()).to_vec();
+    };
+    // The rest is halved, or each further refused row in it would make B go through all of it again.
+    let rest = SubBatch { puts: &part.puts[at + 1..], ..part }.halves();
+    let [before, row] =
+        [&part.puts[..at], &part.puts[at..=at]].map(|puts| SubBatch { puts, deletes: &[] });
+    [before, row, rest.0, rest.1].into_iter().filter(|piece| piece.len() > 0).collect()
 }
 
 /// What B refused of one table in one run.
@@ -140,7 +148,7 @@ impl TableWriter<'_, '_> {
         pauses: &[Duration],
     ) -> Result<()> {
         if part.len() > 1 {
-            let mut pieces = split(part);
+            let mut pieces = split(part, &error);
             let last = pieces.pop().expect("a batch has rows");
             let position = self.position.take();
             pieces.into_iter().try_for_each(|piece| self.write_with(piece, pauses))?;

@@ -16,14 +16,18 @@
 //!
 //! Foreign keys are enforced, and triggers run. `session_replication_role` would turn off both.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use syncline_base::change::{Value, quoted};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_base::net::postgres::state as sql_state;
+use tokio_postgres::error::SqlState;
 
-use super::failure::{forbidden, is_taken, refused, value_taken, would_cascade};
+use super::failure::{
+    copied_row, forbidden, is_refused_row, is_taken, refused, value_taken, would_cascade,
+};
 use super::guard::{self, at};
 use super::placeholders::set_placeholders;
 use super::read::{RowLocation, TableReader, tid};
@@ -32,11 +36,12 @@ use super::session::{SyncSession, quote};
 use super::{encode, locks, sequences};
 use crate::endpoint::ddl::ON_UPDATE_TRIGGER;
 use crate::endpoint::table::list;
-use crate::endpoint::{Applied, Batch, Key, OnDelete, Plan, Row};
+use crate::endpoint::{Applied, Batch, Key, OnDelete, Plan, Row, suspect};
 
 /// Without the lock, all but one of several concurrent creators would fail. The collation lets the index find prefixes.
 pub(super) const STATE: &str = "SELECT pg_advisory_xact_lock(hashtext('_syncline_sync')); \
     CREATE TABLE IF NOT EXISTS _syncline_sync (name text COLLATE \"C\" PRIMARY KEY, value text NOT NULL)";
+const STATE_NAME: &str = "quote_ident(current_schema()) || '._syncline_sync'";
 /// From this batch size on, check first whether the table has any rows in the batch's key range.
 const MANY: usize = 200;
 
@@ -56,7 +61,8 @@ enum PostgresStrategy {
 }
 
 struct BatchChanges {
-    insert: Vec<Vec<Value>>,
+    /// Each with its index among the batch's puts.
+    insert: Vec<(usize, Vec<Value>)>,
     update: Vec<RowUpdate>,
     delete: Vec<RowLocation>,
     equal: u64,
@@ -64,7 +70,7 @@ struct BatchChanges {
 
 impl BatchChanges {
     fn written(&self) -> impl Iterator<Item = &Vec<Value>> {
-        self.insert.iter().chain(self.update.iter().map(|change| &change.new))
+        self.insert.iter().map(|(_, row)| row).chain(self.update.iter().map(|change| &change.new))
     }
 }
 
@@ -82,20 +88,37 @@ pub(super) fn together(
 ) -> Result<Vec<Applied>> {
     let parts = relations.iter().zip(batches);
     let locks = parts.clone().map(|(relation, batch)| locks::for_writing(relation, batch));
-    session.begin_batch(&locks.collect::<String>())?;
-    let applied = parts
-        .map(|(relation, batch)| BatchWriter { session, relation, batch }.run_uncommitted())
-        .collect::<Result<Vec<_>>>()
-        .and_then(|applied| {
-            let entries: Vec<_> = batches.iter().flat_map(|batch| batch.state).cloned().collect();
-            let state = state_sql(session, &entries)?;
-            session.commit(&state)?;
-            Ok(applied)
+    let entries: Vec<_> = batches.iter().flat_map(|batch| batch.state).cloned().collect();
+    in_batch(session, &locks.collect::<String>(), &entries, |session| {
+        let parts = parts.clone();
+        parts
+            .map(|(relation, batch)| BatchWriter { session, relation, batch }.run_uncommitted())
+            .collect()
+    })
+}
+
+/// Runs `work` in a transaction that takes these locks, and commits it together with the state entries.
+fn in_batch<T>(
+    session: &mut SyncSession,
+    locks: &str,
+    state: &[(String, Option<String>)],
+    mut work: impl FnMut(&mut SyncSession) -> Result<T>,
+) -> Result<T> {
+    loop {
+        session.begin_batch(locks)?;
+        let committed = work(session).and_then(|done| {
+            let state = state_sql(session, state)?;
+            session.commit(&state).map(|()| done)
         });
-    applied.inspect_err(|_| {
+        let Err(error) = &committed else { return committed };
         // The first error counts, whatever becomes of the session.
         let _ = session.rollback();
-    })
+        // If the state's table has been dropped, the next attempt looks for it, and creates it.
+        let may_lack_state = sql_state(error) == Some(&SqlState::UNDEFINED_TABLE);
+        if !(may_lack_state && std::mem::take(&mut session.has_seen_state)) {
+            return committed;
+        }
+    }
 }
 
 impl BatchWriter<'_> {
@@ -126,16 +149,9 @@ impl BatchWriter<'_> {
     }
 
     fn try_to(&mut self, strategy: PostgresStrategy) -> Result<Applied> {
-        self.session.begin_batch(&locks::for_writing(self.relation, self.batch))?;
-        let applied = self.in_transaction(strategy);
-        let applied = applied.and_then(|applied| {
-            let state = state_sql(self.session, self.batch.state)?;
-            self.session.commit(&state)?;
-            Ok(applied)
-        });
-        applied.inspect_err(|_| {
-            // The first error counts, whatever becomes of the session.
-            let _ = self.session.rollback();
+        let (relation, batch) = (self.relation, self.batch);
+        in_batch(self.session, &locks::for_writing(relation, batch), batch.state, |session| {
+            BatchWriter { session, relation, batch }.in_transaction(strategy)
         })
     }
 
@@ -174,20 +190,20 @@ impl BatchWriter<'_> {
         self.guard_changes(&columns, &work.update)?;
         match strategy {
             PostgresStrategy::InPlace => {
-                self.insert(&columns, work.insert.iter().map(Ok))?;
+                self.insert_all(&columns, &work.insert)?;
                 self.update(&columns, &work.update)?;
                 self.delete(&work.delete)?;
             }
             PostgresStrategy::Reinsert => {
                 self.delete(&work.delete)?;
                 self.put_back(&columns, &work.update)?;
-                self.insert(&columns, work.insert.iter().map(Ok))?;
+                self.insert_all(&columns, &work.insert)?;
             }
             PostgresStrategy::Placeholders => {
                 self.delete(&work.delete)?;
                 set_placeholders(self.session, self.relation, plan, &mut work.update)?;
                 self.update(&columns, &work.update)?;
-                self.insert(&columns, work.insert.iter().map(Ok))?;
+                self.insert_all(&columns, &work.insert)?;
             }
         }
         self.verify_stored(&columns, work.written())?;
@@ -229,7 +245,7 @@ impl BatchWriter<'_> {
             }
             Ok(values)
         });
-        self.insert(columns, rows)?;
+        self.insert(columns, rows, Some)?;
         self.verify_stored(columns, &doubtful)?;
         self.advance_sequences(columns, |place| numbers[place].iter())?;
         Ok(Applied { inserted: puts.len() as u64, ..Applied::default() })
@@ -248,9 +264,9 @@ impl BatchWriter<'_> {
         })?;
         let (insert, update, delete) = Default::default();
         let mut work = BatchChanges { insert, update, delete, equal: 0 };
-        for (key, row) in self.batch.puts {
+        for (at, (key, row)) in self.batch.puts.iter().enumerate() {
             match there.remove(key) {
-                None => work.insert.push(plan.values(row)?),
+                None => work.insert.push((at, plan.values(row)?)),
                 Some((_, old)) if old == *row => work.equal += 1,
                 Some((place, old)) => {
                     let (old, new) = (plan.values(&old)?, plan.values(row)?);
@@ -266,7 +282,8 @@ impl BatchWriter<'_> {
     /// Of equal rows it does not matter which ones go, only how many.
     fn multiset_work(&mut self) -> Result<BatchChanges> {
         let plan = self.batch.plan;
-        let insert = self.batch.puts.iter().map(|(_, row)| plan.values(row));
+        let insert =
+            self.batch.puts.iter().enumerate().map(|(at, (_, row))| Ok((at, plan.values(row)?)));
         let insert = insert.collect::<Result<Vec<_>>>()?;
         let mut delete = Vec::new();
         if !self.batch.deletes.is_empty() {
@@ -288,10 +305,16 @@ impl BatchWriter<'_> {
         Ok(BatchChanges { insert, update: Vec::new(), delete, equal: 0 })
     }
 
+    fn insert_all(&mut self, columns: &[Planned<'_>], rows: &[(usize, Vec<Value>)]) -> Result<()> {
+        self.insert(columns, rows.iter().map(|(_, row)| Ok(row)), |nth| Some(rows.get(nth)?.0))
+    }
+
+    /// `put_of` gives the n-th row's index among the batch's puts.
     fn insert<V: AsRef<[Value]>>(
         &mut self,
         columns: &[Planned<'_>],
         rows: impl ExactSizeIterator<Item = Result<V>>,
+        put_of: impl Fn(usize) -> Option<usize>,
     ) -> Result<()> {
         let count = rows.len();
         if count == 0 {
@@ -301,11 +324,20 @@ impl BatchWriter<'_> {
         let names = columns.iter().map(|(column, _)| &column.name);
         let names: Vec<_> = names.chain(site.map(|site| &site.column)).cloned().collect();
         let copy = format!("COPY {} ({}) FROM STDIN", self.relation.sql, list(&names));
-        let written = self.session.copy_in(&copy, rows, |text, values| {
-            let mut row = encode::row(self.relation, columns, values?.as_ref())?;
+        let blame = |error, nth: Option<usize>| match nth.and_then(&put_of) {
+            Some(put) => suspect::blame(error, put),
+            None => error,
+        };
+        let written = self.session.copy_in(&copy, rows.enumerate(), |text, (nth, values)| {
+            let row = encode::row(self.relation, columns, values?.as_ref());
+            let mut row = row.map_err(|error| blame(error, Some(nth)))?;
             row.extend(site.map(|site| Some(site.value.clone())));
             encode::add_row(text, &row);
             Ok(())
+        });
+        let written = written.map_err(|error| {
+            let nth = copied_row(&error).filter(|_| is_refused_row(&error));
+            blame(error, nth)
         })?;
         self.must_be(written, count)
     }
@@ -467,25 +499,48 @@ impl BatchWriter<'_> {
     }
 }
 
-/// The statements that write state entries.
-pub(super) fn state_sql(
+/// Writes state entries in a transaction of their own.
+pub(super) fn write_state(
     session: &mut SyncSession,
     entries: &[(String, Option<String>)],
-) -> Result<String> {
+) -> Result<()> {
+    session.has_seen_state = !entries.is_empty() && has_state(session)?;
+    let sql = state_sql(session, entries)?;
+    locks::retry_while_locked(locks::WRITE_RETRY_LIMIT, || session.batch(&sql))
+}
+
+/// The statements that write state entries. Of two entries with one name, the later one counts.
+fn state_sql(session: &mut SyncSession, entries: &[(String, Option<String>)]) -> Result<String> {
+    if entries.is_empty() {
+        return Ok(String::new());
+    }
     let mut statements = Vec::new();
-    if !entries.is_empty() && !has_state(session)? {
+    if session.has_seen_state {
+        // This fails if the table is gone, even if another schema of the search path has one.
+        statements.push(format!("SELECT ({STATE_NAME})::regclass"));
+    } else if !has_state(session)? {
         statements.push(STATE.to_owned());
     }
+    let (mut removed, mut kept) = (Vec::new(), Vec::new());
+    let mut latest = BTreeMap::new();
     for (name, value) in entries {
-        let name = quote(name);
-        statements.push(match value {
-            Some(value) => format!(
-                "INSERT INTO _syncline_sync VALUES ({name}, {0}) \
-                 ON CONFLICT (name) DO UPDATE SET value = {0}",
-                quote(value)
-            ),
-            None => format!("DELETE FROM _syncline_sync WHERE name = {name}"),
-        });
+        latest.insert(name, value);
+    }
+    for (name, value) in latest {
+        match value {
+            Some(value) => kept.push(format!("({}, {})", quote(name), quote(value))),
+            None => removed.push(quote(name)),
+        }
+    }
+    if !removed.is_empty() {
+        statements
+            .push(format!("DELETE FROM _syncline_sync WHERE name IN ({})", removed.join(", ")));
+    }
+    if !kept.is_empty() {
+        statements.push(format!(
+            "INSERT INTO _syncline_sync VALUES {} ON CONFLICT (name) DO UPDATE SET value = excluded.value",
+            kept.join(", ")
+        ));
     }
     Ok(statements.join("; "))
 }
@@ -501,8 +556,7 @@ fn changed(changes: &[RowUpdate]) -> Vec<usize> {
 }
 
 pub(super) fn has_state(session: &mut SyncSession) -> Result<bool> {
-    let sql = "SELECT 1 WHERE to_regclass(quote_ident(current_schema()) || '._syncline_sync') IS NOT NULL";
-    Ok(!session.rows(sql)?.is_empty())
+    Ok(!session.rows(&format!("SELECT 1 WHERE to_regclass({STATE_NAME}) IS NOT NULL"))?.is_empty())
 }
 
 pub(super) fn state(session: &mut SyncSession, prefix: &str) -> Result<Vec<(String, String)>> {

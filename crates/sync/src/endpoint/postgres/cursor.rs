@@ -50,7 +50,7 @@ fn fetch_all(
     }
 }
 
-fn in_copy_format(row: &Row) -> Vec<u8> {
+pub(super) fn in_copy_format(row: &Row) -> Vec<u8> {
     let mut fields = Vec::with_capacity(row.raw_size_bytes());
     for column in 0..row.len() {
         match row.get(column) {

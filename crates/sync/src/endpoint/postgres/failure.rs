@@ -3,7 +3,7 @@
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind};
 use syncline_base::net::postgres::{
-    ConnectError, FailureCause, PostgresPlace, SessionErrors, error_text, state, untrusted,
+    ConnectError, FailureCause, PostgresPlace, SessionErrors, error_text, untrusted,
 };
 use tokio_postgres::error::SqlState;
 
@@ -150,5 +150,19 @@ fn not_reached(place: &PostgresPlace, cause: ConnectError) -> Error {
 
 /// Whether a unique value was in the way.
 pub(super) fn is_taken(error: &Error) -> bool {
-    state(error).is_some_and(|state| TAKEN.contains(state))
+    error.code() == codes::VALUE_TAKEN
+}
+
+/// Whether the cause is in a row, and not in the table or the session.
+pub(super) fn is_refused_row(error: &Error) -> bool {
+    matches!(error.code(), codes::ROW_REFUSED | codes::VALUE_TAKEN | codes::PARENT_MISSING)
+}
+
+/// The index of the row at which the server has refused a COPY. Its context ends with `COPY table, line 7…`, in the
+/// server's language.
+pub(super) fn copied_row(error: &Error) -> Option<usize> {
+    let cause: &tokio_postgres::Error = std::error::Error::source(error)?.downcast_ref()?;
+    let context = cause.as_db_error()?.where_()?.lines().find(|line| line.starts_with("COPY "))?;
+    let mut numbers = context.split_once(", ")?.1.split(|c: char| !c.is_ascii_digit());
+    numbers.find_map(|digits| digits.parse::<usize>().ok())?.checked_sub(1)
 }

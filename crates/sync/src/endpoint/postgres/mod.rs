@@ -223,6 +223,20 @@ impl PostgresEndpoint {
         }
     }
 
+    fn expire_descriptions(&mut self) {
+        const MAX_DESCRIPTION_AGE: Duration = Duration::from_secs(1);
+        if self.described_since.elapsed() > MAX_DESCRIPTION_AGE {
+            self.relations.clear();
+            self.described_since = Instant::now();
+        }
+    }
+
+    /// A batch may have failed because its table was altered. But finding a refused row makes many batches fail, and
+    /// a description takes longer than each of them.
+    fn doubt_descriptions(&mut self, error: &Error) {
+        if failure::is_refused_row(error) { self.expire_descriptions() } else { self.forget() }
+    }
+
     /// Clears the cached descriptions and digests.
     fn forget(&mut self) {
         self.leaves.forget();
@@ -258,7 +272,8 @@ impl Endpoint for PostgresEndpoint {
         self.pinned.begin(&mut self.session)?;
         let rows = self.session.rows(
             "SELECT txid_snapshot_xmin(s), txid_snapshot_xmax(s) FROM txid_current_snapshot() s",
-        )?;
+        );
+        let rows = rows.inspect_err(|_| drop(self.session.rollback()))?;
         let row = rows.first().ok_or_else(|| failure::lost("it gave no answer"))?;
         let (xmin, xmax) = (row.get::<_, i64>(0) as u64, row.get::<_, i64>(1) as u64);
         Ok(Horizon::Transactions { xmin, xmax })
@@ -350,9 +365,7 @@ impl Endpoint for PostgresEndpoint {
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
         self.prepare_write()?;
         if !batch.plan.has_table() {
-            let session = self.session()?;
-            let sql = apply::state_sql(session, batch.state)?;
-            retry_while_locked(WRITE_RETRY_LIMIT, || session.batch(&sql))?;
+            apply::write_state(self.session()?, batch.state)?;
             return Ok(Applied::default());
         }
         refuse_unscoped(self, &[*batch])?;
@@ -363,20 +376,13 @@ impl Endpoint for PostgresEndpoint {
         } else {
             retry_while_locked(WRITE_RETRY_LIMIT, || writer.run())
         };
-        if applied.is_err() {
-            self.forget();
-        }
-        applied
+        applied.inspect_err(|error| self.doubt_descriptions(error))
     }
 
     fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
-        const MAX_DESCRIPTION_AGE: Duration = Duration::from_secs(1);
         self.prepare_write()?;
         // A follower of a log may make no other call for hours, and must still notice a new foreign key.
-        if self.described_since.elapsed() > MAX_DESCRIPTION_AGE {
-            self.relations.clear();
-            self.described_since = Instant::now();
-        }
+        self.expire_descriptions();
         refuse_unscoped(self, batches)?;
         let relations = batches.iter().map(|batch| self.readable(batch.plan));
         let relations = relations.collect::<Result<Vec<_>>>()?;
@@ -385,10 +391,7 @@ impl Endpoint for PostgresEndpoint {
         let is_for_site = batches.iter().any(Batch::has_site_rows);
         let limit = if is_for_site { Duration::ZERO } else { WRITE_RETRY_LIMIT };
         let applied = retry_while_locked(limit, attempt);
-        if applied.is_err() {
-            self.forget();
-        }
-        applied
+        applied.inspect_err(|error| self.doubt_descriptions(error))
     }
 
     fn counters(&mut self) -> Result<Vec<Counter>> {

@@ -34,6 +34,8 @@ const RANGES: usize = 64;
 const SCANNED: usize = 512;
 /// Keys per query.
 const KEYS: usize = 5000;
+/// Up to this many keys, the round trips of a lookup cost more than its rows.
+const FEW_KEYS: usize = 100;
 
 #[derive(Clone, Copy)]
 pub(super) struct TableReader<'a> {
@@ -253,7 +255,7 @@ impl<'a> TableReader<'a> {
         }
         if !comparable || any_needs_scan(&columns, keys)? {
             let all = self.select(before, &[])?;
-            return self.each_placed(session, before, &all, &mut only_keys(keys, sink));
+            return self.each_placed(session, before, &all, usize::MAX, &mut only_keys(keys, sink));
         }
         session.by_index(|session| {
             for some in keys.chunks(KEYS) {
@@ -262,7 +264,7 @@ impl<'a> TableReader<'a> {
                 };
                 let select = self.select(before, &[condition])?;
                 // A range may also cover keys of another chunk.
-                self.each_placed(session, before, &select, &mut only_keys(some, sink))?;
+                self.each_placed(session, before, &select, some.len(), &mut only_keys(some, sink))?;
             }
             Ok(())
         })
@@ -296,7 +298,7 @@ impl<'a> TableReader<'a> {
     pub fn all_placed(&self, session: &mut SyncSession, then: &mut LocatedSink<'_>) -> Result<()> {
         let before = "tableoid, ctid, ";
         let select = self.select(before, &[])?;
-        self.each_placed(session, before, &select, then)
+        self.each_placed(session, before, &select, usize::MAX, then)
     }
 
     fn each_placed(
@@ -304,10 +306,11 @@ impl<'a> TableReader<'a> {
         session: &mut SyncSession,
         before: &str,
         select: &str,
+        expected_rows: usize,
         then: &mut LocatedSink<'_>,
     ) -> Result<()> {
         let mut renderer = PostgresRenderer::new(self.plan, &self.columns()?);
-        self.copy_out(session, select, &mut |mut fields| {
+        let mut each = |mut fields: TupleFields<'_>| {
             let mut place = RowLocation::default();
             if !before.is_empty() {
                 let (table, tuple) = (fields.next().unwrap_or(&[]), fields.next().unwrap_or(&[]));
@@ -315,7 +318,11 @@ impl<'a> TableReader<'a> {
             }
             let (key, row) = renderer.render(&mut fields)?;
             then(place, key, row)
-        })
+        };
+        match expected_rows <= FEW_KEYS && self.plan.filter.is_none() {
+            true => session.query_out(select, &mut each),
+            false => self.copy_out(session, select, &mut each),
+        }
     }
 
     /// The rows from a version on, in the order of versions.

@@ -26,7 +26,10 @@ pub(super) fn delete_rows(endpoint: &mut PostgresEndpoint, deletion: &Deletion<'
     let session = endpoint.session()?;
     retry_while_locked(WRITE_RETRY_LIMIT, || {
         session.begin_batch(&locks.concat())?;
-        let deleted = session.row(&sql).and_then(|row| session.commit("").map(|()| row));
+        let deleted = session
+            .await_begin()
+            .and_then(|()| session.row(&sql))
+            .and_then(|row| session.commit("").map(|()| row));
         let row = deleted.inspect_err(|_| drop(session.rollback()))?;
         Ok(row.get::<_, i64>(0) as u64)
     })

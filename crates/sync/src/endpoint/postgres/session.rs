@@ -4,6 +4,9 @@
 //! and the server is not asked for more than is being looked at. COPY takes no parameters, so values stand in
 //! the statement as literals ([`quote`]).
 //!
+//! A few rows come from a plain query instead, because the driver needs one more round trip for a COPY. Statements whose
+//! result nobody needs, such as BEGIN, are queued, and travel with the next request.
+//!
 //! A read that the caller abandons is cancelled and rolled back to a savepoint, which keeps the snapshot.
 //!
 //! # Poolers
@@ -17,8 +20,8 @@
 //! - Nothing is sent after COMMIT or ROLLBACK until that is answered. PgBouncer loses count of pipelined requests at a
 //!   COPY, and would release the connection too early.
 //!
-//! Without a pooler, the settings also hold between transactions. Only a watch keeps other state in its sessions, and it
-//! refuses such a pooler first.
+//! Without a pooler, the settings also hold between transactions. Only a watch relies on that, and keeps other state in
+//! its sessions. It refuses such a pooler first.
 //!
 //! # What is left out
 //!
@@ -29,12 +32,13 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join_all, join3, maybe_done};
+use futures_util::future::{join, join_all, join3, maybe_done};
 use futures_util::{FutureExt, SinkExt};
 use syncline_base::change::quoted;
 use syncline_base::error::Result;
 use syncline_base::net::postgres::{
-    DriverResult, PostgresPlace, PostgresSession, cancel_statement, is_session_shared, state,
+    DriverResult, PostgresPlace, PostgresSession, SessionSettings, cancel_statement,
+    is_session_shared, state,
 };
 use syncline_base::net::rate::RateLimit;
 use tokio_postgres::error::SqlState;
@@ -56,7 +60,9 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(120);
 const DRAIN_BYTES: usize = 1 << 20;
 /// More than the socket buffers hold. If this much follows a cancel request, the request has missed the session.
 const MAX_BYTES_AFTER_CANCEL: usize = 128 << 20;
-const UNDO: &str = "ROLLBACK TO reading; RELEASE reading";
+const UNDO: &str = "ROLLBACK TO reading; RELEASE reading;";
+/// The bytes of a row's message beside its fields.
+const ROW_OVERHEAD: usize = 7;
 /// Bytes that are sent at once.
 const CHUNK: usize = 1 << 16;
 /// The settings that decide which tables we see, and what a `money` value means. Their values are the user's choice.
@@ -73,14 +79,16 @@ pub(super) struct SyncSession {
     pub(super) place: PostgresPlace,
     access: Access,
     open: Option<TransactionKind>,
+    /// The statements of the open transaction that go out with the next request.
+    queued: String,
     /// The SET LOCAL statements for the settings that all our sessions need.
     settings: String,
-    /// Statements that undo what another client of a pool has done to [`USER_SETTINGS`].
-    resets: String,
+    /// The assignments that undo what another client of a pool has done to [`USER_SETTINGS`].
+    resets: Vec<String>,
     /// Whether the user has chosen `session_replication_role = replica` for our sessions.
     is_replica: bool,
-    /// The server ends a transaction that is idle, or whose result is not read, for this long. Zero means never.
-    pub idle_timeout: Duration,
+    /// Whether [`Self::keep_settings`] has made the settings last, so that no transaction repeats them.
+    has_lasting_settings: bool,
     traffic: Traffic,
     /// Whether the state table existed when it was last looked for.
     pub has_seen_state: bool,
@@ -120,6 +128,10 @@ pub(super) fn quote_array<'a>(texts: impl IntoIterator<Item = &'a str>) -> Strin
     quote(&array)
 }
 
+fn set(scope: &str, assignments: &[String]) -> String {
+    assignments.iter().map(|assignment| format!("SET {scope} {assignment};")).collect()
+}
+
 fn copy_statement(select: &str) -> String {
     format!("COPY ({select}) TO STDOUT (FORMAT binary)")
 }
@@ -141,9 +153,10 @@ impl SyncSession {
             access,
             open: None,
             settings: settings.for_transaction(),
-            resets: String::new(),
+            resets: Vec::new(),
             is_replica: false,
-            idle_timeout: Duration::ZERO,
+            has_lasting_settings: false,
+            queued: String::new(),
             rate: RateLimit::default(),
             traffic,
             has_seen_state: false,
@@ -151,7 +164,7 @@ impl SyncSession {
         session.resets = session.choose_resets()?;
         // A pooler would refuse this setting as an option of the login.
         if let Some(schema) = session.place.schema() {
-            session.resets += &format!("SET LOCAL search_path = {};", quoted(schema));
+            session.resets.push(format!("search_path = {}", quoted(schema)));
         }
         session.is_replica = access == Access::Write && session.is_replica_on_purpose()?;
         Ok(session)
@@ -169,19 +182,19 @@ impl SyncSession {
 
     /// Resets each of [`USER_SETTINGS`] to its value at login, unless a SET was meant for us. A pooler may pass on the
     /// URL's options that way, and a proxy or a login trigger may set up a session that is ours alone.
-    fn choose_resets(&mut self) -> Result<String> {
+    fn choose_resets(&mut self) -> Result<Vec<String>> {
         let options = self.place.config().get_options().unwrap_or_default();
         let names = USER_SETTINGS.iter().filter(|name| !options.contains(&format!("{name}=")));
-        let resets: String = names.map(|name| format!("SET LOCAL {name} TO DEFAULT;")).collect();
+        let resets: Vec<String> = names.map(|name| format!("{name} TO DEFAULT")).collect();
         let show = "SELECT format('role %I, search_path %L and lc_monetary %L', \
             current_user, current_setting('search_path'), current_setting('lc_monetary'))";
-        let shown = self.texts(&format!("{show}; {resets} {show}"))?;
+        let shown = self.texts(&format!("{show}; {} {show}", set("LOCAL", &resets)))?;
         let [Some(found), Some(default)] = &shown[..] else {
             return Err(lost("it gave no answer"));
         };
         if found != default {
             if !self.is_shared()? {
-                return Ok(String::new());
+                return Ok(Vec::new());
             }
             tracing::warn!(
                 "{}: a connection of the pooler has {found}; using the defaults, {default}",
@@ -195,6 +208,25 @@ impl SyncSession {
     pub fn is_shared(&self) -> Result<bool> {
         assert!(self.open.is_none(), "a transaction would keep its server connection");
         is_session_shared(&self.place, &self.inner)
+    }
+
+    /// Applies the settings once and for all, to a session that only reads and is not shared. The server then ends a
+    /// transaction that is idle, or whose result is not read, for `idle_timeout`.
+    pub fn keep_settings(
+        &mut self,
+        settings: SessionSettings,
+        idle_timeout: Duration,
+    ) -> Result<()> {
+        assert!(self.access == Access::Read, "a trigger could change a writer's settings");
+        let (lock, idle) = (LOCK_TIMEOUT.as_millis(), idle_timeout.as_millis());
+        let resets = set("SESSION", &self.resets);
+        self.batch(&format!(
+            "{} {resets} SET lock_timeout = {lock}; SET default_transaction_read_only = on; \
+             SET idle_in_transaction_session_timeout = {idle}; SET tcp_user_timeout = {idle}",
+            settings.for_session()
+        ))?;
+        self.has_lasting_settings = true;
+        Ok(())
     }
 
     pub fn is_lost(&self) -> bool {
@@ -216,17 +248,12 @@ impl SyncSession {
 
     /// BEGIN, and our settings. It takes no snapshot, so LOCK can still come first.
     fn begin_sql(&self, isolation: &str) -> String {
-        let SyncSession { settings, resets, .. } = self;
-        let (lock, idle) = (LOCK_TIMEOUT.as_millis(), self.idle_timeout.as_millis());
-        let mut sql = format!(
-            "BEGIN ISOLATION LEVEL {isolation}; {settings} {resets} SET LOCAL lock_timeout = {lock};"
-        );
-        if idle > 0 {
-            sql += &format!(
-                "SET LOCAL idle_in_transaction_session_timeout = {idle}; SET LOCAL tcp_user_timeout = {idle};"
-            );
+        let begin = format!("BEGIN ISOLATION LEVEL {isolation};");
+        if self.has_lasting_settings {
+            return begin;
         }
-        sql
+        let (resets, lock) = (set("LOCAL", &self.resets), LOCK_TIMEOUT.as_millis());
+        format!("{begin} {} {resets} SET LOCAL lock_timeout = {lock};", self.settings)
     }
 
     /// Waits for a request in the open transaction. If there is none, the request gets its own, in the same round trip.
@@ -236,7 +263,14 @@ impl SyncSession {
         limit: Duration,
         request: impl AsyncFnOnce(&Client) -> DriverResult<T>,
     ) -> Result<T> {
-        if self.open.is_some() {
+        if !self.queued.is_empty() {
+            let (queued, client) = (std::mem::take(&mut self.queued), &*self.inner.client);
+            return self.inner.wait(limit, async {
+                let (earlier, answer) = join(client.batch_execute(&queued), request(client)).await;
+                earlier.and(answer)
+            });
+        }
+        if self.open.is_some() || self.has_lasting_settings {
             return self.inner.wait(limit, request(&self.inner.client));
         }
         // Never READ WRITE, which would override a database's own read-only setting.
@@ -273,16 +307,19 @@ impl SyncSession {
         self.request(self.timeout(), async |client| client.batch_execute(sql).await)
     }
 
-    /// Like `batch`, but does not wait for the result. A failure aborts the transaction, so the next statement fails too.
-    fn send_ahead(&mut self, sql: &str) -> Result<()> {
-        assert!(self.open.is_some(), "only a transaction reports the failure");
-        if self.is_lost() {
-            return self.batch(sql);
-        }
+    /// Sends statements with the next request, which reports their failure. They must end with a semicolon.
+    fn queue(&mut self, sql: &str) {
+        assert!(self.open.is_some(), "only a transaction stops the request after a failure");
+        self.count_bytes(sql.len());
+        self.queued += sql;
+    }
+
+    /// Sends a statement now, and does not wait for the result.
+    fn send_ahead(&mut self, sql: &str) {
+        assert!(self.queued.is_empty(), "statements keep their order");
         self.traffic.bytes += sql.len() as u64;
-        // The first poll queues the request. The driver discards a response that nobody waits for.
+        // The first poll hands the request to the driver, which discards a response that nobody waits for.
         let _ = self.inner.client.batch_execute(sql).now_or_never();
-        Ok(())
     }
 
     /// Like `batch`, for a statement that reads a whole table.
@@ -330,7 +367,6 @@ impl SyncSession {
 
     /// Like `rows`, for a FETCH, which may have to sort a whole table first. Also returns the size of the rows.
     pub fn fetch(&mut self, sql: &str) -> Result<(Vec<Row>, usize)> {
-        const ROW_OVERHEAD: usize = 7;
         self.count_request(sql);
         let rows = self.request(READ_TIMEOUT, async |client| client.query_typed(sql, &[]).await)?;
         let bytes = rows.iter().map(|row| row.raw_size_bytes() + ROW_OVERHEAD).sum();
@@ -349,12 +385,13 @@ impl SyncSession {
         columns.iter().map(|column| (column as _, Type::TEXT_ARRAY)).collect()
     }
 
-    /// Ends any open transaction, begins another, and runs `then` in it.
+    /// Ends any open transaction, and queues another that begins with `then`. Its first request must not write, because
+    /// that request would run by itself if BEGIN failed.
     fn begin(&mut self, kind: TransactionKind, isolation: &str, then: &str) -> Result<()> {
         self.rollback()?;
         self.open = Some(kind);
-        let sql = self.begin_sql(isolation) + then;
-        self.batch(&sql).inspect_err(|_| drop(self.rollback()))
+        self.queue(&(self.begin_sql(isolation) + then));
+        Ok(())
     }
 
     /// Begins a transaction that only reads, and sees one state.
@@ -368,9 +405,15 @@ impl SyncSession {
         let limit = if self.rate.get().is_some() { 0 } else { STATEMENT_TIMEOUT.as_millis() };
         let reset = if self.is_replica { "" } else { RESET_REPLICATION_ROLE };
         let then = format!(
-            "SET LOCAL statement_timeout = {limit}; SET CONSTRAINTS ALL DEFERRED; {locks}; {reset}"
+            "SET LOCAL statement_timeout = {limit}; SET CONSTRAINTS ALL DEFERRED; {locks}; {reset};"
         );
         self.begin(TransactionKind::Batch, "REPEATABLE READ", &then)
+    }
+
+    /// Waits until the transaction has begun, so that its first request may write.
+    pub fn await_begin(&mut self) -> Result<()> {
+        let queued = std::mem::take(&mut self.queued);
+        self.batch(&queued)
     }
 
     /// Runs `work` in the open transaction, or else in one of its own that only reads.
@@ -397,7 +440,16 @@ impl SyncSession {
     }
 
     pub fn rollback(&mut self) -> Result<()> {
-        let ended = if self.open.is_some() { self.batch("ROLLBACK") } else { Ok(()) };
+        self.queued.clear();
+        let ended = match self.open {
+            None => Ok(()),
+            // No pooler minds the next request, and that request notices a lost connection.
+            Some(_) if self.has_lasting_settings && !self.is_lost() => {
+                self.send_ahead("ROLLBACK");
+                Ok(())
+            }
+            Some(_) => self.batch("ROLLBACK"),
+        };
         self.open = None;
         ended
     }
@@ -407,13 +459,9 @@ impl SyncSession {
     /// The statistics of a table that is being filled are stale, so the planner would scan it for every batch.
     pub fn by_index<T>(&mut self, work: impl FnOnce(&mut SyncSession) -> Result<T>) -> Result<T> {
         self.in_transaction(|session| {
-            session.send_ahead("SET LOCAL enable_seqscan = off")?;
+            session.queue("SET LOCAL enable_seqscan = off;");
             let done = work(session);
-            // What has failed in a batch is rolled back with it.
-            match &done {
-                Err(_) if session.is_lost() || session.open == Some(TransactionKind::Batch) => {}
-                _ => session.send_ahead("SET LOCAL enable_seqscan = on")?,
-            }
+            session.queue("SET LOCAL enable_seqscan = on;");
             done
         })
     }
@@ -424,13 +472,17 @@ impl SyncSession {
     /// on a pooled connection. Each attempt takes new numbers.
     fn prepare(&mut self, copies: &[String]) -> Result<Vec<Statement>> {
         loop {
-            self.send_ahead("SAVEPOINT naming")?;
+            self.queue("SAVEPOINT naming;");
             // Every answer is awaited, because the driver closes only the statements that it has returned.
             let prepared: Result<Vec<Statement>> = self.request(self.timeout(), async |client| {
                 join_all(copies.iter().map(|copy| client.prepare(copy))).await.into_iter().collect()
             });
             match prepared {
-                Ok(statements) => return self.send_ahead("RELEASE naming").map(|()| statements),
+                Ok(statements) => {
+                    // A failure aborts the transaction, so the COPY fails too.
+                    self.send_ahead("RELEASE naming");
+                    return Ok(statements);
+                }
                 Err(error) if state(&error) == Some(&SqlState::DUPLICATE_PSTATEMENT) => {
                     self.batch("ROLLBACK TO naming; RELEASE naming")?;
                 }
@@ -444,13 +496,43 @@ impl SyncSession {
         select: &str,
         each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<()> {
+        self.read(select, |session| session.stream_out(select, each))
+    }
+
+    /// Like `copy_out`, for a few rows. They take one round trip, but cannot be cancelled.
+    pub fn query_out(
+        &mut self,
+        select: &str,
+        each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
+    ) -> Result<()> {
+        if self.rate.get().is_some() {
+            return self.copy_out(select, each);
+        }
+        self.read(select, |session| {
+            let query =
+                async |client: &Client| client.query_typed_raw(select, [(0, Type::INT4); 0]).await;
+            let mut rows = pin!(session.request(READ_TIMEOUT, query)?);
+            while let Some(row) = session.inner.next(READ_TIMEOUT, rows.as_mut())? {
+                session.count_bytes(row.raw_size_bytes() + ROW_OVERHEAD);
+                each(TupleFields(&cursor::in_copy_format(&row)))?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Runs `work` in a transaction. An open snapshot survives its failure.
+    fn read(
+        &mut self,
+        select: &str,
+        work: impl FnOnce(&mut SyncSession) -> Result<()>,
+    ) -> Result<()> {
         self.count_request(select);
         match self.open {
             Some(TransactionKind::Read) => {
-                self.send_ahead("SAVEPOINT reading")?;
-                self.in_savepoint("RELEASE reading", |session| session.stream_out(select, each))
+                self.queue("SAVEPOINT reading;");
+                self.in_savepoint("RELEASE reading;", work)
             }
-            _ => self.in_transaction(|session| session.stream_out(select, each)),
+            _ => self.in_transaction(work),
         }
     }
 
@@ -536,7 +618,7 @@ impl SyncSession {
         let read = work(self);
         match &read {
             _ if self.is_lost() => {}
-            Ok(()) => self.send_ahead(end)?,
+            Ok(()) => self.queue(end),
             Err(_) => self.batch(UNDO)?,
         }
         read

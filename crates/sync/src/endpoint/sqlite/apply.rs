@@ -14,13 +14,13 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
 use super::describe::{rows, texts};
-use super::failure::{failed, is_taken};
+use super::failure::failed;
 use super::index_triggers::IndexTriggers;
 use super::lookup::{KeyLookup, KeyScans, StoredRow};
 use super::read::{self, sql_value};
 use super::spelling::Spelling;
 use crate::endpoint::table::list;
-use crate::endpoint::{Applied, Batch, Key, Plan, canon};
+use crate::endpoint::{Applied, Batch, Key, Plan, canon, suspect};
 
 pub(super) const STATE: &str =
     "CREATE TABLE IF NOT EXISTS _syncline_sync (name TEXT PRIMARY KEY, value TEXT NOT NULL)";
@@ -33,16 +33,13 @@ pub(super) fn apply(
 ) -> Result<Vec<Applied>> {
     batches.iter().try_for_each(|batch| scans.prepare(connection, batch))?;
     let may_swap_values = batches.iter().any(|batch| batch.puts.len() > 1);
-    let applied = match apply_in(connection, scans, batches, SqliteStrategy::InPlace) {
-        Err(WriteError::Sqlite(error)) if is_taken(&error) && may_swap_values => {
-            apply_in(connection, scans, batches, SqliteStrategy::Reinsert)
+    let mut attempt = |strategy| apply_in(connection, scans, batches, strategy).map_err(|it| it.0);
+    match attempt(SqliteStrategy::InPlace) {
+        Err(error) if error.code() == codes::VALUE_TAKEN && may_swap_values => {
+            attempt(SqliteStrategy::Reinsert)
         }
         applied => applied,
-    };
-    applied.map_err(|error| match error {
-        WriteError::Sqlite(error) => failed(error),
-        WriteError::Ours(error) => error,
-    })
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -52,20 +49,18 @@ enum SqliteStrategy {
     Reinsert,
 }
 
-enum WriteError {
-    Sqlite(rusqlite::Error),
-    Ours(Error),
-}
+/// Lets `?` take SQLite's errors as well as ours.
+struct WriteError(Error);
 
 impl From<rusqlite::Error> for WriteError {
     fn from(error: rusqlite::Error) -> WriteError {
-        WriteError::Sqlite(error)
+        WriteError(failed(error))
     }
 }
 
 impl From<Error> for WriteError {
     fn from(error: Error) -> WriteError {
-        WriteError::Ours(error)
+        WriteError(error)
     }
 }
 
@@ -128,7 +123,8 @@ fn put(
     let insert = RowWriter::new(plan, insert_sql(plan, &plan.names(), conflict));
     let update = RowWriter::new(plan, update_sql(plan, conflict));
     let mut removed = Vec::new();
-    for (key, row) in puts {
+    let blame = |at| move |error: WriteError| suspect::blame(error.0, at);
+    for (at, (key, row)) in puts.iter().enumerate() {
         let there = match plan.is_multiset() {
             true => None,
             false => lookup.find(key)?,
@@ -145,17 +141,22 @@ fn put(
         match (there, strategy) {
             (there, SqliteStrategy::Reinsert) => {
                 let old = there.map(|_| take_out(transaction, plan, &values)).transpose()?;
-                removed.push((values, old, row));
+                removed.push((at, values, old, row));
             }
-            (None, SqliteStrategy::InPlace) => insert.write(transaction, &values, row)?,
-            (Some(_), SqliteStrategy::InPlace) => update.write(transaction, &values, row)?,
+            (None, SqliteStrategy::InPlace) => {
+                insert.write(transaction, &values, row).map_err(blame(at))?
+            }
+            (Some(_), SqliteStrategy::InPlace) => {
+                update.write(transaction, &values, row).map_err(blame(at))?
+            }
         }
     }
-    for (values, old, row) in removed {
-        match old {
-            None => insert.write(transaction, &values, row)?,
-            Some(old) => old.put_back(transaction, plan, values, row, conflict)?,
+    for (at, values, old, row) in removed {
+        let written = match old {
+            None => insert.write(transaction, &values, row),
+            Some(old) => old.put_back(transaction, plan, values, row, conflict),
         };
+        written.map_err(blame(at))?;
     }
     Ok(())
 }
@@ -204,7 +205,7 @@ impl<'a> RowWriter<'a> {
         while let Some(row) = written.next()? {
             let kept = renderer.render_sql(row)?.1;
             if kept != wanted {
-                return Err(WriteError::Ours(altered(self.plan, kept, wanted)?));
+                return Err(WriteError(altered(self.plan, kept, wanted)?));
             }
         }
         Ok(())

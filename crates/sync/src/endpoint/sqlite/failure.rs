@@ -5,7 +5,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Kind};
 
 /// Whether another row has a value that may be there only once.
-pub(super) fn is_taken(error: &rusqlite::Error) -> bool {
+fn is_taken(error: &rusqlite::Error) -> bool {
     use rusqlite::ffi::{SQLITE_CONSTRAINT_PRIMARYKEY, SQLITE_CONSTRAINT_ROWID};
     let taken = [
         rusqlite::ffi::SQLITE_CONSTRAINT_UNIQUE,

@@ -78,8 +78,7 @@ impl PostgresWatch {
         let connection = login::connect(&source.place, &server)?;
         // Only now is it clear that the sessions are ours, so that they may keep state.
         for session in [&mut source.session, &mut side] {
-            session.idle_timeout = server.stall_timeout;
-            session.batch(&server.settings().for_session())?;
+            session.keep_settings(server.settings(), server.stall_timeout)?;
             catalog::prepare(session, server.version, options.publication.as_deref())?;
         }
         Ok(PostgresWatch {

@@ -371,3 +371,18 @@ fn a_standby_is_read_and_never_written() {
         endpoint.apply(&Batch { plan: &plan, puts: &puts, deletes: &[], state: &[] }).unwrap_err();
     assert_eq!((error.kind(), error.code()), (Kind::Unavailable, "ENDPOINT_READ_ONLY"), "{error}");
 }
+
+#[test]
+fn a_state_table_that_was_dropped_is_created_again() {
+    let Some(mut side) = side("CREATE TABLE t (id int PRIMARY KEY)") else { return };
+    let plan = side.plan("t");
+    let entry = |value: Option<&str>| ("name".to_owned(), value.map(str::to_owned));
+    let state = [entry(Some("old")), entry(None), entry(Some("new"))];
+    for _ in 0..2 {
+        side.endpoint
+            .apply(&Batch { plan: &plan, puts: &[], deletes: &[], state: &state })
+            .unwrap();
+        assert_eq!(side.endpoint.state("").unwrap(), [("name".to_owned(), "new".to_owned())]);
+        side.sql("DROP TABLE _syncline_sync");
+    }
+}
