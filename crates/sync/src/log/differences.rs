@@ -5,11 +5,11 @@ use std::time::Instant;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
-use super::fetched::Fetched;
+use super::fetched::{Fetched, FetchedTable};
 use crate::compare::key_collisions::refuse_collisions;
 use crate::compare::questions::ask;
 use crate::compare::read_only::ReadOnly;
-use crate::compare::{Found, LOOKED_UP, compare};
+use crate::compare::{Found, LOOKED_UP, Totals, find_differences, totals};
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::survey::Measure;
 use crate::endpoint::{Endpoint, Range};
@@ -17,7 +17,25 @@ use crate::guard::hidden::hidden_keys;
 use crate::guard::outgrown_key::displaced_rows;
 use crate::guard::unequal_keys::lossy_update;
 use crate::job::TableJob;
+use crate::pair::Pair;
 use crate::sides::{Side, Sides};
+
+/// Looks for B's first key from the slice on, and adds the time to the slice's fixed cost. A table that is read in
+/// one piece is not worth the question.
+pub(super) fn locate_slice(
+    b: &mut dyn Endpoint,
+    pair: &Pair,
+    table: &mut FetchedTable,
+) -> Result<()> {
+    let Some(slice) = table.slice.as_ref().filter(|slice| **slice != Range::ALL) else {
+        return Ok(());
+    };
+    let started = Instant::now();
+    let first = ask(b, Side::B, &[(pair, Measure::NthKey(slice.after.clone(), 1))])?.take().key;
+    table.cost.fixed += started.elapsed();
+    table.is_beyond_b = first.is_none();
+    Ok(())
+}
 
 /// Adds the differences of a slice to the job, apart from the keys that the round writes anyway.
 pub(super) fn compare_slice(
@@ -30,35 +48,30 @@ pub(super) fn compare_slice(
     // The comparison borrows `fetched` for its rows, so the keys are taken out meanwhile.
     let mut table = fetched.tables.insert(at, Default::default()).expect("the slice was read");
     let mut overlapping = Vec::new();
-    compare(
-        &mut Sides { a: &mut ReadOnly(fetched), b: &mut *b },
-        job.pair,
-        slice,
-        &mut |mut found| {
-            table.differences += match &found {
-                Found::Rows(rows) => rows.len() as u64,
-                Found::OnlyInA(_, rows) => *rows,
-            };
-            match &mut found {
-                Found::Rows(rows) => rows.retain(|(key, _)| !table.has_key(key)),
-                Found::OnlyInA(range, _) if table.has_key_in(range) => {
-                    overlapping.push(range.clone());
-                    return Ok(());
-                }
-                Found::OnlyInA(..) => {}
+    let sides = &mut Sides { a: &mut ReadOnly(fetched), b };
+    let totals = match table.is_beyond_b {
+        true => Totals { rows: [table.cost.rows as u64, 0], ..Totals::default() },
+        false => totals(sides, job.pair, slice)?,
+    };
+    find_differences(sides, job.pair, slice, totals, &mut |mut found| {
+        table.differences += match &found {
+            Found::Rows(rows) => rows.len() as u64,
+            Found::OnlyInA(_, rows) => *rows,
+        };
+        match &mut found {
+            Found::Rows(rows) => rows.retain(|(key, _)| !table.has_key(key)),
+            Found::OnlyInA(range, _) if table.has_key_in(range) => {
+                overlapping.push(range.clone());
+                return Ok(());
             }
-            job.work.add(found)
-        },
-    )?;
+            Found::OnlyInA(..) => {}
+        }
+        job.work.add(found)
+    })?;
     for range in &overlapping {
         fetched.rows.each(at, range, &mut |key, _| {
             if table.has_key(key) { Ok(()) } else { job.work.add_row(key, Difference::OnlyInA) }
         })?;
-    }
-    if slice.upto.is_some() {
-        let started = Instant::now();
-        ask(b, Side::B, &[(job.pair, Measure::NthKey(slice.after.clone(), 1))])?;
-        table.cost.fixed += started.elapsed();
     }
     fetched.tables.insert(at, table);
     Ok(())

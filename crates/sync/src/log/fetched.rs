@@ -8,7 +8,7 @@ use syncline_base::error::Result;
 use super::slice_size::SliceCost;
 use crate::compare::read_only::RowSource;
 use crate::compare::row_store::RowStore;
-use crate::endpoint::{Endpoint, Engine, Key, Plan, PlannedColumn, Range, Sink, canon};
+use crate::endpoint::{Endpoint, Engine, Key, Plan, PlannedColumn, Range, Row, Sink, canon};
 use crate::pair::Pair;
 
 /// Keys per request to A.
@@ -22,10 +22,14 @@ pub(super) struct FetchedTable {
     /// The range to compare.
     pub slice: Option<Range>,
     pub cost: SliceCost,
+    /// Whether B has no row from the slice's start on, as in a first load, so that there is nothing to compare.
+    pub is_beyond_b: bool,
     /// The rows of the slice that differed, including those in `keys`.
     pub differences: u64,
     /// The deletes among `keys` that come from beyond the cursor instead of the log. They count for `--max-delete`.
     pub stale_deletes: u64,
+    /// Whether the rows of `keys` come from the log, and must be written exactly once. See [`Fetched::append`].
+    pub is_appended: bool,
 }
 
 impl FetchedTable {
@@ -126,6 +130,20 @@ impl<'p> Fetched<'p> {
             }
         }
         table.keys = keys;
+        Ok(())
+    }
+
+    /// Takes the rows that were inserted into a table without a key. Equal rows are numbered, and nobody has counted
+    /// those in B, so these get numbers that B cannot have.
+    pub fn append(&mut self, at: usize, rows: &[Row]) -> Result<()> {
+        let table = self.tables.entry(at).or_default();
+        for (row, nth) in rows.iter().zip((0..=u32::MAX).rev()) {
+            let key = canon::multiset_key(self.pairs[at].plan_a().hash(row), nth);
+            self.rows.insert(at, &key, row)?;
+            table.keys.push(key);
+        }
+        table.keys.sort_unstable();
+        table.is_appended = true;
         Ok(())
     }
 

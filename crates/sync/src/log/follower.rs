@@ -127,6 +127,8 @@ pub struct Follower {
     pub(super) options: Arc<SyncOptions>,
     stage: Stage,
     progress: Progress,
+    /// False before the first round, and from the start of a write until its round is confirmed.
+    is_write_confirmed: bool,
     /// The side that an error would come from. While that is B, an error leaves the watch intact.
     pub(super) in_use: Side,
     pub(super) tables: Arc<FollowedTables>,
@@ -176,6 +178,7 @@ impl Follower {
             claimed_slot: None,
             stage: Stage::Unstarted,
             progress: Progress::NeedsClosingRound,
+            is_write_confirmed: false,
             in_use: Side::A,
             tables: Arc::default(),
             states: TableStates::default(),
@@ -363,7 +366,7 @@ impl Follower {
             return Ok(RoundSummary::default());
         };
         self.stall_limit.succeeded(started.elapsed());
-        // A table without a key is compared at each change, which needs no closing round.
+        // A table without a key is compared at each update, which needs no closing round.
         let is_routine =
             |state: &TableState| state.comparison.is_some_and(|it| it.cause == Cause::NoKey);
         let was_comparing = self
@@ -375,8 +378,10 @@ impl Follower {
             self.in_target(|saved, b| saved.store.ensure_unfinished(b))?;
         }
         self.count_surplus(&input, &mut writing.memory.guard)?;
+        self.is_write_confirmed = false;
         let (mut output, ahead) = self.write(&tables, &mut input, update, writing)?;
         self.watch.confirm()?;
+        self.is_write_confirmed = true;
         self.history.has_synced = true;
 
         self.slicer.succeeded(&tables.pairs, &self.states, &input.fetched, started.elapsed());
@@ -423,6 +428,10 @@ impl Follower {
         let is_described = matches!(self.stage, Stage::Described(..));
         if self.schedule.take_verification() || !is_described {
             self.in_target(|saved, b| saved.verify(b))?;
+            // A load begins no snapshot in B, whose end would make B describe its tables again.
+            if self.states.is_comparing() {
+                self.in_target(|_, b| b.end())?;
+            }
         }
         if !is_described {
             self.describe(is_review, writing)?;
@@ -505,6 +514,7 @@ impl Follower {
             ahead,
             stall_limit: &mut self.stall_limit,
             retries_held,
+            is_write_confirmed: self.is_write_confirmed,
         };
         let input = reader.read(changes, &self.requests);
         let input = input.and_then(|input| self.audit_snapshot().map(|()| input));

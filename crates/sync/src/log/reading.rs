@@ -28,6 +28,8 @@ pub(super) struct RoundReader<'r, 't> {
     pub stall_limit: &'r mut StallLimit,
     /// Whether all held rows are read, so that they can be tried again.
     pub retries_held: bool,
+    /// Whether B's last write belongs to a round that this watch has confirmed.
+    pub is_write_confirmed: bool,
 }
 
 pub(super) struct RoundInput<'t> {
@@ -69,7 +71,7 @@ impl<'t> RoundReader<'_, 't> {
             })?;
         }
         let mut begun = Vec::new();
-        let mut readings = self.sort_changes(changes, &mut begun);
+        let mut readings = self.sort_changes(changes, &mut begun, &mut fetched)?;
         self.slicer.read(self.watch.source(), pairs, self.states, &mut fetched)?;
         let mut explained = self.add_slices(&fetched, &mut readings);
         if self.states.unfinished().next().is_some() {
@@ -91,12 +93,13 @@ impl<'t> RoundReader<'_, 't> {
         Ok(RoundInput { fetched, begun, fragile })
     }
 
-    /// Begins the comparisons, and returns the keys to read.
+    /// Begins the comparisons, takes the logged rows, and returns the keys to read.
     fn sort_changes(
         &mut self,
         changes: Changes,
         begun: &mut Vec<(String, Cause)>,
-    ) -> BTreeMap<usize, Reading> {
+        fetched: &mut Fetched<'_>,
+    ) -> Result<BTreeMap<usize, Reading>> {
         let mut readings: BTreeMap<usize, Reading> = BTreeMap::new();
         for (table, change) in changes {
             let Some(&at) = self.tables.by_name.get(&table) else { continue };
@@ -105,6 +108,10 @@ impl<'t> RoundReader<'_, 't> {
                     Cause::Altered
                 }
                 Change::Compare(cause) => cause,
+                Change::Keys(changed) if changed.keys.is_empty() && self.may_append(at) => {
+                    fetched.append(at, &changed.inserted)?;
+                    continue;
+                }
                 Change::Keys(_) if is_read_whole(&self.tables.pairs[at]) => Cause::NoKey,
                 Change::Keys(mut changed) => {
                     let state = &self.states[at];
@@ -126,7 +133,19 @@ impl<'t> RoundReader<'_, 't> {
                 readings.entry(*at).or_default().keys.extend(held.keys().cloned());
             }
         }
-        readings
+        Ok(readings)
+    }
+
+    /// Whether a table without a key needs only its inserted rows: B has exactly the last confirmed snapshot, and
+    /// nothing else in this round reads the table.
+    fn may_append(&self, at: usize) -> bool {
+        let state = &self.states[at];
+        self.tables.pairs[at].plan_a().is_multiset()
+            && self.is_write_confirmed
+            && state.comparison.is_none()
+            && state.refusal.is_none()
+            && !self.states.held.contains_key(&at)
+            && !self.slicer.due.contains(&at)
     }
 
     /// Whether the user has given a limit on deletes for this table.

@@ -8,7 +8,7 @@ use crate::guard::hidden::take_contested;
 use crate::job::TableJob;
 use crate::job::context::WriteContext;
 use crate::job::permit::Permit;
-use crate::record::held::fingerprint;
+use crate::record::held::{Fault, fault, fingerprint};
 use crate::record::keep::StateEntries;
 use crate::sides::Sides;
 use crate::write::fill::wanted;
@@ -24,7 +24,8 @@ struct TableWrite {
     deletes: Vec<Key>,
 }
 
-/// Writes the jobs' work and `state`. Returns false, with nothing written, if the round needs ordinary batches.
+/// Writes the jobs' work and `state`. Returns false if the round needs ordinary batches. Then nothing was written, or
+/// B's answer was lost.
 pub(super) fn write(
     sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
@@ -42,11 +43,16 @@ pub(super) fn write(
     }
     state.extend(writing.keep.next_stamp());
     let in_b = if writing.keep.is_file() { &[] } else { &state[..] };
-    if !attempt(sides, jobs, &writes, in_b)? {
-        // A new row may need a unique value of a deleted one.
+    if writes.is_empty() {
+        return Ok(false);
+    }
+    // Batches find the row or the table that is the cause of an error.
+    if let Err(error) = attempt(sides, jobs, &writes, in_b) {
+        // A new row may need a unique value of a deleted one. Only a refusal proves that nothing was committed.
         let puts = writes.partition_point(|write| write.deletes.is_empty());
         writes.rotate_left(puts);
-        if puts == 0 || puts == writes.len() || !attempt(sides, jobs, &writes, in_b)? {
+        let may_help = fault(&error) == Fault::Row && puts > 0 && puts < writes.len();
+        if !may_help || attempt(sides, jobs, &writes, in_b).is_err() {
             return Ok(false);
         }
     }
@@ -139,19 +145,16 @@ fn attempt(
     jobs: &mut [TableJob<'_>],
     writes: &[TableWrite],
     state: &[(String, Option<String>)],
-) -> Result<bool> {
+) -> Result<()> {
     let mut batches = Vec::new();
     for TableWrite { job, puts, deletes } in writes {
         batches.push(Batch { plan: jobs[*job].pair.plan_b(), puts, deletes, state: &[] });
     }
-    let Some(last) = batches.last_mut() else { return Ok(false) };
-    last.state = state;
-    let result = match &batches[..] {
-        [batch] => sides.b.apply(batch).map(|applied| vec![applied]),
-        batches => sides.b.apply_together(batches),
+    batches.last_mut().expect("there is a write").state = state;
+    let applied = match &batches[..] {
+        [batch] => vec![sides.b.apply(batch)?],
+        batches => sides.b.apply_together(batches)?,
     };
-    // Batches find the row or the table that is the cause. They may repeat a transaction whose answer was lost.
-    let Ok(applied) = result else { return Ok(false) };
     for (write, applied) in writes.iter().zip(applied) {
         let job = &mut jobs[write.job];
         job.outcome.applied += applied;
@@ -159,5 +162,5 @@ fn attempt(
             job.held.rows.remove(key);
         }
     }
-    Ok(true)
+    Ok(())
 }

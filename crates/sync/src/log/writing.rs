@@ -6,7 +6,7 @@ use syncline_base::error::Result;
 use syncline_base::test_hooks;
 
 use super::describe::FollowedTables;
-use super::differences::{add_keys, compare_slice, refusal};
+use super::differences::{add_keys, compare_slice, locate_slice, refusal};
 use super::fetched::Fetched;
 use super::guard::{self, counts_deletes};
 use super::saved::SavedState;
@@ -81,6 +81,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
         } else if self.write_together(&mut jobs, &before, &after)? {
             after.clear();
         } else {
+            self.compare_appended(&places, &mut jobs);
             self.save(&[before, precautions].concat())?;
             let tables = &self.tables.pairs;
             self.with_sides(|sides, writing| write_differences(sides, tables, &mut jobs, writing))?;
@@ -99,6 +100,17 @@ impl<'t> RoundWriter<'_, 't, '_> {
         after.extend(self.take_unsaved()?);
         self.save(&after)?;
         Ok(output)
+    }
+
+    /// A batch may be written twice, and a refused row is held by its key. Neither suits the rows that come from the log,
+    /// so the next round compares their tables instead.
+    fn compare_appended(&mut self, places: &[usize], jobs: &mut [TableJob<'_>]) {
+        for (at, job) in places.iter().zip(jobs) {
+            if self.fetched.tables.get(at).is_some_and(|it| it.is_appended && !it.keys.is_empty()) {
+                job.work = Work::new();
+                self.states.update(*at, |state| state.compare(Cause::NoKey));
+            }
+        }
     }
 
     fn record_hidden_writes(&mut self, at: usize, job: &TableJob<'_>) -> Result<()> {
@@ -182,11 +194,19 @@ impl<'t> RoundWriter<'_, 't, '_> {
         if !self.has_comparisons() {
             return Ok(());
         }
-        self.b.begin()?;
+        for (at, table) in &mut self.fetched.tables {
+            let pair = &self.tables.pairs[*at];
+            locate_slice(self.b, pair, table).map_err(|error| error.with_table(pair.name()))?;
+        }
+        // After a snapshot, B describes its tables again, which takes as long as writing thousands of rows.
+        let reads_b = self.fetched.tables.values().any(|it| it.slice.is_some() && !it.is_beyond_b);
+        if reads_b {
+            self.b.begin()?;
+        }
         let compared = places.iter().zip(jobs).try_for_each(|(at, job)| {
             self.compare_one(*at, job).map_err(|error| error.with_table(job.pair.name()))
         });
-        compared.and(self.b.end())
+        if reads_b { compared.and(self.b.end()) } else { compared }
     }
 
     fn has_comparisons(&self) -> bool {

@@ -10,6 +10,9 @@
 //!
 //! A server logs a commit before it shows that commit to readers. A round therefore reads the keys up to the ceiling,
 //! and the next round reads those above the floor again.
+//!
+//! No lookup finds a row without a key, so the log itself supplies such rows when they are inserted. Writing one twice
+//! would duplicate it, so a watch hands over exactly those that the snapshot sees, or else asks for a comparison.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +20,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use syncline_base::error::Result;
 
-use super::{Endpoint, ForeignKey, Key, Plan, Table};
+use super::{Endpoint, ForeignKey, Key, Plan, Row, Table};
 
 /// The memory for keys that a watch has read and no round has confirmed. Beyond it, the largest tables are compared.
 pub const MAX_KEY_BYTES: usize = 48 << 20;
@@ -72,6 +75,21 @@ pub(crate) struct Followed {
     pub plan: Plan,
 }
 
+impl Followed {
+    /// Whether the table has no key, and every row that is inserted into it belongs into B.
+    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    pub fn takes_logged_rows(&self) -> bool {
+        self.plan.is_multiset() && self.plan.filter.is_none()
+    }
+}
+
+/// The warning about a table whose keys are not in the log.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+pub(crate) fn keyless_warning(table: &str, follows_inserts: bool) -> String {
+    let change = if follows_inserts { "UPDATE or DELETE" } else { "change" };
+    format!("{table} has no key that the log shows, so each {change} compares the whole table")
+}
+
 /// The keys of one table that the log names, as canonical bytes under the table's plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChangedKeys {
@@ -83,6 +101,9 @@ pub struct ChangedKeys {
     pub is_rekeyed: bool,
     /// Whether a row was deleted. Only a log that omits cascades sets this.
     pub has_deletes: bool,
+    /// Of a table without a key, the rows that the snapshot has gained since the last confirmed one. Before the watch's
+    /// first `confirm`, B may already have some of them.
+    pub inserted: Vec<Row>,
 }
 
 /// A foreign key of A that changes rows of `child` without a trace in the log.

@@ -1,4 +1,4 @@
-//! Turns row images into canonical keys.
+//! Turns row images into canonical keys, and the inserts of a table without a key into canonical rows.
 //!
 //! A key must have exactly the bytes that reading its row gives, or a change is silently missed. So each type is listed
 //! here together with its encoding, and any other combination has no key.
@@ -18,7 +18,7 @@ use super::scalar;
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::ddl::tokens::{DdlToken, closing, listed, tokenize};
 use crate::endpoint::watch::Followed;
-use crate::endpoint::{Column, Engine, Key, Type};
+use crate::endpoint::{Column, Engine, Key, Row, Type};
 
 /// MariaDB's mark on a time type in its old format. The log does not give the size of its fraction.
 const OLD_FORMAT: &str = "/* mariadb-5.3 */";
@@ -140,18 +140,40 @@ struct KeyColumn {
     printed_scale: Option<u32>,
 }
 
+impl KeyColumn {
+    fn value(&self, columns: &[LoggedColumn], cell: Cell<'_>) -> Option<Value> {
+        let mut value = match cell {
+            Cell::Absent => return None,
+            Cell::Null => Value::Null,
+            Cell::Stored(stored) => self.meaning.value(columns[self.position].encoding, stored)?,
+        };
+        if let (Value::Real(real), Some(scale)) = (&mut value, self.printed_scale) {
+            *real = as_printed(*real, scale);
+        }
+        if !form::is_ready(value.as_ref(), self.agreed) {
+            let conformed = form::conform(value.as_ref(), self.agreed).into_owned();
+            value = conformed;
+        }
+        Some(value)
+    }
+}
+
 /// What happened to one row.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum RowChange {
     InsertedOrDeleted(Key),
     Updated(Key),
     Rekeyed(Key, Key),
+    InsertedWithoutKey(Row),
 }
 
 /// Where a table's key is in its row images, according to the present catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeyLayout {
+    /// All synced columns, if the table is keyless.
     key: Vec<KeyColumn>,
+    /// Such a table has only its inserts read.
+    pub is_keyless: bool,
     /// For each column of the catalog, whether it is a TIMESTAMP.
     timestamps: Vec<bool>,
     /// Whether MySQL hides the primary keys that it generates, which come first.
@@ -159,7 +181,7 @@ pub(crate) struct KeyLayout {
 }
 
 impl KeyLayout {
-    /// Returns `None` if the table has no key that can be read from the log.
+    /// Returns `None` if the log shows neither the table's keys nor its inserted rows.
     pub fn new(
         followed: &Followed,
         may_hide_first_column: bool,
@@ -167,13 +189,14 @@ impl KeyLayout {
     ) -> Result<Option<KeyLayout>> {
         let Followed { table, plan } = followed;
         let is_old = |column: &Column| column.declared.contains(OLD_FORMAT);
-        if plan.is_multiset()
+        let is_keyless = plan.is_multiset();
+        if is_keyless && !followed.takes_logged_rows()
             || table.columns.iter().any(|column| is_old(column) && column.declared.contains('('))
         {
             return Ok(None);
         }
         let mut key = Vec::new();
-        for planned in &plan.columns[..plan.key] {
+        for planned in if is_keyless { &plan.columns[..] } else { &plan.columns[..plan.key] } {
             let Some(position) =
                 table.columns.iter().position(|column| column.name == planned.name)
             else {
@@ -193,7 +216,7 @@ impl KeyLayout {
         let is_timestamp =
             |column: &Column| column.declared.starts_with("timestamp") && !is_old(column);
         let timestamps = table.columns.iter().map(is_timestamp).collect();
-        Ok(Some(KeyLayout { key, timestamps, may_hide_first_column }))
+        Ok(Some(KeyLayout { key, is_keyless, timestamps, may_hide_first_column }))
     }
 
     /// The log also has columns that the catalog hides. Those of indexes come last. Those of MariaDB's system
@@ -214,10 +237,13 @@ impl KeyLayout {
         columns: &[LoggedColumn],
         sink: &mut dyn FnMut(RowChange) -> Option<()>,
     ) -> Option<()> {
-        if !self.matches(columns) {
+        if !self.matches(columns) || self.is_keyless && !rows.is_insert() {
             return None;
         }
         rows.images(columns, &mut |before, after| {
+            if self.is_keyless {
+                return sink(RowChange::InsertedWithoutKey(self.encode_row(columns, before)?));
+            }
             let old = self.encode(columns, |i| before[i])?;
             let Some(after) = after else { return sink(RowChange::InsertedOrDeleted(old)) };
             // A minimal image omits the columns that the update did not set.
@@ -236,21 +262,18 @@ impl KeyLayout {
     ) -> Option<Key> {
         let mut key = Key::new();
         for column in &self.key {
-            let mut value = match cell(column.position) {
-                Cell::Absent | Cell::Null => return None,
-                Cell::Stored(stored) => {
-                    column.meaning.value(columns[column.position].encoding, stored)?
-                }
-            };
-            if let (Value::Real(real), Some(scale)) = (&mut value, column.printed_scale) {
-                *real = as_printed(*real, scale);
-            }
-            if !form::is_ready(value.as_ref(), column.agreed) {
-                let conformed = form::conform(value.as_ref(), column.agreed).into_owned();
-                value = conformed;
-            }
+            let value =
+                column.value(columns, cell(column.position)).filter(|it| *it != Value::Null)?;
             canon::put_key_as(&mut key, value.as_ref(), column.agreed);
         }
         Some(key)
+    }
+
+    fn encode_row(&self, columns: &[LoggedColumn], cells: &[Cell<'_>]) -> Option<Row> {
+        let mut row = Row::new();
+        for column in &self.key {
+            canon::put_value(&mut row, column.value(columns, cells[column.position])?.as_ref());
+        }
+        Some(row)
     }
 }

@@ -205,6 +205,10 @@ impl<'a> Rows<'a> {
         self.format.is_delete
     }
 
+    pub(super) fn is_insert(&self) -> bool {
+        !self.format.is_update && !self.format.is_delete
+    }
+
     /// Makes the images unreadable, because some are missing.
     pub(super) fn truncated(self) -> Rows<'a> {
         Rows { data: &[], ..self }

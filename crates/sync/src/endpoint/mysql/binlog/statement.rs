@@ -15,6 +15,8 @@ const MAX_NAME_BYTES: usize = 64;
 pub enum Statement {
     /// It changes no row.
     Harmless,
+    /// It takes back rows that the log has shown, if its transaction has also written a table that cannot roll back.
+    Rollback,
     XaCommit(String),
     XaRollback(String),
     Truncate(Mentions),
@@ -35,14 +37,11 @@ impl Statement {
         let xid = || text.splitn(3, ' ').nth(2).unwrap_or_default().to_owned();
         let has = |wanted: &str| words(&text).any(|word| word == wanted);
         match (verb, first_words.next().unwrap_or_default()) {
-            (
-                "begin" | "commit" | "savepoint" | "rollback" | "release" | "flush" | "grant"
-                | "revoke",
-                _,
-            )
+            ("begin" | "commit" | "savepoint" | "release" | "flush" | "grant" | "revoke", _)
             | ("analyze", "table" | "tables")
             | ("set", "password" | "default")
             | ("xa", "start" | "end") => Statement::Harmless,
+            ("rollback", _) => Statement::Rollback,
             ("xa", "commit") => Statement::XaCommit(xid()),
             ("xa", "rollback") => Statement::XaRollback(xid()),
             ("truncate", _) => Statement::Truncate(Mentions::of(&text)),

@@ -126,7 +126,8 @@ impl Backlog {
             Event::Statement { database, text } => self.take_statement(scope, database, text),
             Event::Commit => self.close(scope),
             Event::XaPrepare { xid } => {
-                // Its rows are logged now, but visible only after its commit.
+                // Its rows are logged now, but visible only after its commit, and no position tells exactly when.
+                self.current().discard_rows();
                 if let Some(open) =
                     self.open.as_mut().filter(|_| self.prepared.len() < MAX_TRANSACTIONS)
                 {
@@ -214,7 +215,10 @@ impl Backlog {
             Statement::Ddl(_) | Statement::Truncate(_) | Statement::Unexplained(_) => {
                 Target::of(text, &String::from_utf8_lossy(database))
             }
-            Statement::Harmless | Statement::XaCommit(_) | Statement::XaRollback(_) => None,
+            Statement::Harmless
+            | Statement::Rollback
+            | Statement::XaCommit(_)
+            | Statement::XaRollback(_) => None,
         };
         let effects = match statement {
             _ if let Some(target) = target => self.effects_of(scope, target, text),
@@ -223,6 +227,7 @@ impl Backlog {
                 Effects { altered: Some(names), ..Effects::default() }
             }
             Statement::Harmless | Statement::Ddl(_) | Statement::Truncate(_) => return,
+            Statement::Rollback => return self.current().discard_rows(),
             Statement::Unexplained(names) => {
                 self.statements.report(None, text, "it is not understood");
                 unexplained(names.map(Effects::ddl).unwrap_or_default())
@@ -376,7 +381,8 @@ impl Backlog {
         let is_visible = |pending: &mut Pending| {
             floor.covers(&pending.id) || is_maria && !pending.effects.has_rows()
         };
-        let stray = std::mem::take(&mut self.stray);
+        let mut stray = std::mem::take(&mut self.stray);
+        stray.discard_rows();
         self.note(scope, &stray);
         for effects in
             self.pending.extract_if(.., is_visible).map(|pending| pending.effects).chain([stray])
@@ -392,6 +398,13 @@ impl Backlog {
     /// What a snapshot that began after the last floor may or may not see.
     pub fn uncertain(&self) -> impl Iterator<Item = &Effects> {
         self.pending.iter().map(|pending| &pending.effects).chain([&self.stray])
+    }
+
+    /// Gives up the inserted rows that the open snapshot may or may not see. Their tables are compared until the floor
+    /// has passed them.
+    pub fn discard_uncertain_rows(&mut self) {
+        self.stray.discard_rows();
+        self.pending.iter_mut().for_each(|pending| pending.effects.discard_rows());
     }
 
     /// Whether the last events need a round, although no commit has closed them.

@@ -78,6 +78,17 @@ impl Effects {
         }
     }
 
+    /// Replaces the inserted rows of tables without a key by comparisons.
+    pub fn discard_rows(&mut self) {
+        for change in self.tables.values_mut().filter(|change| has_inserted_rows(change)) {
+            *change = Change::Compare(Cause::NoKey);
+        }
+    }
+
+    pub fn has_inserted_rows(&self) -> bool {
+        self.tables.values().any(has_inserted_rows)
+    }
+
     /// One of the followed tables that may have changed.
     pub fn any_table<'a>(&self, scope: &'a Scope) -> Option<&'a String> {
         if let Some(table) = self.tables.keys().find_map(|table| scope.tables.get(table)) {
@@ -117,6 +128,10 @@ impl Effects {
     }
 }
 
+fn has_inserted_rows(change: &Change) -> bool {
+    matches!(change, Change::Keys(changed) if !changed.inserted.is_empty())
+}
+
 fn merge_change(change: &mut Change, other: Change) {
     match (change, other) {
         (Change::Compare(own), Change::Compare(other)) => *own = other.min(*own),
@@ -127,6 +142,7 @@ fn merge_change(change: &mut Change, other: Change) {
             }
             own.keys.extend(other.keys);
             own.replaced.extend(other.replaced);
+            own.inserted.extend(other.inserted);
             own.is_rekeyed |= other.is_rekeyed;
             own.has_deletes |= other.has_deletes;
         }
@@ -146,6 +162,11 @@ pub(super) fn record(changed: &mut ChangedKeys, row: RowChange) -> usize {
             changed.replaced.insert(key.clone());
             2 * record(changed, RowChange::Updated(key))
         }
+        RowChange::InsertedWithoutKey(row) => {
+            let bytes = key_bytes(&row);
+            changed.inserted.push(row);
+            bytes
+        }
         RowChange::Rekeyed(old, new) => {
             changed.is_rekeyed = true;
             record(changed, RowChange::InsertedOrDeleted(old))
@@ -156,7 +177,13 @@ pub(super) fn record(changed: &mut ChangedKeys, row: RowChange) -> usize {
 
 pub(super) fn memory(change: &Change) -> usize {
     match change {
-        Change::Keys(changed) => changed.keys.iter().chain(&changed.replaced).map(key_bytes).sum(),
+        Change::Keys(changed) => changed
+            .keys
+            .iter()
+            .chain(&changed.replaced)
+            .chain(&changed.inserted)
+            .map(key_bytes)
+            .sum(),
         Change::Compare(_) => 0,
     }
 }

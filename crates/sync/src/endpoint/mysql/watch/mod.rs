@@ -50,7 +50,7 @@ use crate::endpoint::Endpoint;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::watch::{
     Begun, Cascade, Cause, Checkpoint, CheckpointUpdate, Followed, NamedSlot, Retention,
-    TableProblems, Watch, WatchOptions, not_copied,
+    TableProblems, Watch, WatchOptions, keyless_warning, not_copied,
 };
 
 /// No event tells when a logged commit becomes visible, so its rows are read again after pauses that double.
@@ -58,6 +58,8 @@ const MIN_RECHECK_PAUSE: Duration = Duration::from_millis(1);
 const MAX_RECHECK_PAUSE: Duration = Duration::from_secs(1);
 /// After this many descriptions without a round, DDL on tables that are not followed waits for the next round.
 const MAX_DESCRIPTIONS: usize = 3;
+/// How often a round looks for a snapshot that no insert into a table without a key overlaps, before it compares.
+const MAX_SNAPSHOTS: usize = 10;
 
 /// Connects, and checks the server's settings and the user's rights.
 pub(crate) fn open(address: &str, options: &WatchOptions) -> Result<Box<dyn Watch>> {
@@ -196,10 +198,10 @@ impl Watch for MysqlWatch {
             let mut charset_of = |collation: &str| self.charsets.of_collation(session, collation);
             let layout =
                 KeyLayout::new(followed, self.variables.hides_generated_keys(), &mut charset_of)?;
-            if layout.is_none() {
-                warnings.push(format!(
-                    "{name} has no key that the log shows, so each change compares the whole table"
-                ));
+            // An UPDATE of a versioned table also logs an insert, of a row that no query shows.
+            let layout = layout.filter(|it| !(it.is_keyless && versioned.contains(&name)));
+            if layout.as_ref().is_none_or(|layout| layout.is_keyless) {
+                warnings.push(keyless_warning(&name, layout.is_some()));
             }
             scoped.insert(
                 self.scope.fold(&name).into_owned(),
@@ -243,16 +245,29 @@ impl Watch for MysqlWatch {
         let may_postpone = self.descriptions >= MAX_DESCRIPTIONS;
         let mut has_news = false;
         let begun = self.read(|reader, session, scope| {
-            reader.catch_up(session, scope)?;
-            let undescribed = &mut reader.backlog.undescribed;
-            if undescribed
-                .take_if(|names| !may_postpone || scope.names().any(|table| names.includes(table)))
-                .is_some()
-            {
-                return Ok(Begun::SchemaChanged);
+            for attempt in 1..=MAX_SNAPSHOTS {
+                reader.catch_up(session, scope)?;
+                let undescribed = &mut reader.backlog.undescribed;
+                if undescribed
+                    .take_if(|names| {
+                        !may_postpone || scope.names().any(|table| names.includes(table))
+                    })
+                    .is_some()
+                {
+                    return Ok(Begun::SchemaChanged);
+                }
+                reader.judge_statements(session, scope)?;
+                begin_snapshot(reader, session, scope)?;
+                // Another snapshot costs far less than a comparison.
+                if attempt == MAX_SNAPSHOTS
+                    || !reader.backlog.uncertain().any(Effects::has_inserted_rows)
+                {
+                    break;
+                }
+                session.end_yielding()?;
+                std::thread::sleep(MIN_RECHECK_PAUSE);
             }
-            reader.judge_statements(session, scope)?;
-            begin_snapshot(reader, session, scope)?;
+            reader.backlog.discard_uncertain_rows();
             has_news = std::mem::take(&mut reader.backlog.has_news);
             let mut effects = reader.backlog.visible.clone();
             for uncertain in reader.backlog.uncertain() {

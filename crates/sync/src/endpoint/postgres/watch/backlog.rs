@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, HashMap};
 use super::event::{LogEvent, LoggedName, RowChange};
 use super::keys::KeyLayout;
 use super::visibility::Visibility;
-use crate::endpoint::Key;
 use crate::endpoint::watch::{Cause, Change, ChangedKeys, Changes, MAX_KEY_BYTES};
+use crate::endpoint::{Key, Row};
 
 /// The memory that a key takes beside its bytes.
 const KEY_OVERHEAD: usize = 80;
@@ -28,6 +28,8 @@ pub(super) struct Backlog {
     unexplained: Option<Lsn>,
     /// The position of the transaction that is being read, or else of the next one.
     position: Lsn,
+    /// The id of the transaction that is being read.
+    xid: u32,
     newest_snapshot: Option<Visibility>,
     /// The transactions that `newest_snapshot` does not see, in the log's order.
     unseen: Vec<(u32, Lsn)>,
@@ -38,6 +40,8 @@ pub(super) struct Backlog {
 #[derive(Default)]
 struct TableBacklog {
     keys: BTreeMap<Key, Lsn>,
+    /// The new rows of a table without a key. They count as keys for the limit on memory.
+    inserted: Vec<InsertedRow>,
     key_bytes: usize,
     /// The last change whose keys are unknown. Later changes keep their keys, so that a comparison can end.
     keyless: Option<(Lsn, Cause)>,
@@ -45,10 +49,17 @@ struct TableBacklog {
     truncated: Option<Lsn>,
 }
 
+struct InsertedRow {
+    xid: u32,
+    position: Lsn,
+    row: Row,
+}
+
 impl TableBacklog {
     /// Replaces the keys by a comparison, and returns the bytes that this frees.
     fn drop_keys(&mut self, cause: Cause) -> usize {
-        let last = std::mem::take(&mut self.keys).into_values().max();
+        let inserts = std::mem::take(&mut self.inserted).into_iter().map(|it| it.position);
+        let last = std::mem::take(&mut self.keys).into_values().chain(inserts).max();
         self.keyless = self.keyless.max(last.map(|position| (position, cause)));
         std::mem::take(&mut self.key_bytes)
     }
@@ -68,7 +79,8 @@ impl Backlog {
     pub fn add(&mut self, lsn: Lsn, event: Option<LogEvent<'_>>) {
         match event {
             Some(LogEvent::Begin(xid)) => {
-                if !self.newest_snapshot.as_ref().is_some_and(|snapshot| snapshot.sees(xid)) {
+                self.xid = xid;
+                if !sees(&self.newest_snapshot, xid) {
                     self.unseen.push((xid, self.position));
                 }
             }
@@ -97,17 +109,22 @@ impl Backlog {
         if table.keyless.is_some_and(|(position, _)| position == self.position) {
             return;
         }
-        let Some(keys) = layout.and_then(|layout| layout.keys(change)) else {
-            table.keyless = Some((self.position, Cause::NoKey));
-            return;
-        };
-        for key in keys.into_iter().flatten() {
-            let bytes = key_bytes(&key);
-            if table.keys.insert(key, self.position).is_none() {
-                table.key_bytes += bytes;
-                self.key_bytes += bytes;
+        let mut added = 0;
+        if let Some(keys) = layout.and_then(|layout| layout.keys(change)) {
+            for key in keys.into_iter().flatten() {
+                let bytes = key_bytes(&key);
+                if table.keys.insert(key, self.position).is_none() {
+                    added += bytes;
+                }
             }
+        } else if let Some(row) = layout.and_then(|layout| layout.inserted_row(change)) {
+            added = key_bytes(&row);
+            table.inserted.push(InsertedRow { xid: self.xid, position: self.position, row });
+        } else {
+            table.keyless = Some((self.position, Cause::NoKey));
         }
+        table.key_bytes += added;
+        self.key_bytes += added;
         while self.key_bytes > MAX_KEY_BYTES {
             let largest = self.tables.values_mut().max_by_key(|table| table.key_bytes);
             self.key_bytes -= largest.expect("a table has the keys").drop_keys(Cause::TooManyKeys);
@@ -169,20 +186,31 @@ impl Backlog {
                 Some((_, cause)) => add_comparison(changes, &layout.table, cause),
                 None => add_keys(changes, &layout.table, table.keys.keys().cloned()),
             }
+            if let Some(Change::Keys(changed)) = changes.get_mut(&layout.table) {
+                let seen = table.inserted.iter().filter(|it| sees(&self.newest_snapshot, it.xid));
+                changed.inserted.extend(seen.map(|it| it.row.clone()));
+            }
         }
     }
 
+    /// Also forgets the inserted rows that the round's snapshot has seen above the floor, since B has them now.
     pub fn forget_below(&mut self, floor: Lsn) {
         self.unexplained.take_if(|position| *position < floor);
         self.tables.retain(|_, table| {
             table.keyless.take_if(|(position, _)| *position < floor);
             table.truncated.take_if(|position| *position < floor);
             table.keys.retain(|_, position| *position >= floor);
-            table.key_bytes = table.keys.keys().map(key_bytes).sum();
-            table.keyless.is_some() || !table.keys.is_empty()
+            table.inserted.retain(|it| !sees(&self.newest_snapshot, it.xid));
+            let rows = table.inserted.iter().map(|it| &it.row);
+            table.key_bytes = table.keys.keys().chain(rows).map(key_bytes).sum();
+            table.keyless.is_some() || table.key_bytes > 0
         });
         self.key_bytes = self.tables.values().map(|table| table.key_bytes).sum();
     }
+}
+
+fn sees(snapshot: &Option<Visibility>, xid: u32) -> bool {
+    snapshot.as_ref().is_some_and(|snapshot| snapshot.sees(xid))
 }
 
 pub(super) fn key_bytes(key: &Key) -> usize {

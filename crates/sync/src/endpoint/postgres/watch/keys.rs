@@ -1,12 +1,14 @@
-//! Turns the texts of a logged row into the canonical key that reading the row would give.
+//! Turns the texts of a logged row into the canonical key that reading the row would give, or into the whole
+//! canonical row if it has no key.
 
 use syncline_base::change::Value;
 
 use super::event::{Field, RowChange, Tuple};
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::postgres::base::Base;
+use crate::endpoint::postgres::canonical::MINUS_ZERO;
 use crate::endpoint::postgres::literal;
-use crate::endpoint::{Key, Type};
+use crate::endpoint::{Key, Row, Type};
 
 /// How to find the keys of one table or partition in the log.
 #[derive(Debug, Clone, PartialEq)]
@@ -19,6 +21,8 @@ pub(super) struct KeyLayout {
     pub columns: Vec<KeyColumn>,
     /// Whether the replica identity includes the key, so that updates and deletes show the old key.
     pub logs_old_key: bool,
+    /// All synced columns, if the table has no key and takes its inserted rows from the log. Otherwise empty.
+    pub row: Vec<KeyColumn>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -45,6 +49,20 @@ impl KeyLayout {
         })
     }
 
+    /// The row that an insert adds to a table without a key, if the log shows all of it.
+    pub fn inserted_row(&self, change: &RowChange<'_>) -> Option<Row> {
+        let RowChange::Insert(new) = change else { return None };
+        let mut row = Row::new();
+        for column in &self.row {
+            let value = match column.field(new)? {
+                Field::Null => Value::Null,
+                _ => column.stored_value(column.text(new, None)?)?,
+            };
+            canon::put_value(&mut row, value.as_ref());
+        }
+        (!row.is_empty()).then_some(row)
+    }
+
     fn key(&self, tuple: &Tuple<'_>, old: Option<&Tuple<'_>>) -> Option<Key> {
         let mut key = Key::new();
         for column in &self.columns {
@@ -56,8 +74,12 @@ impl KeyLayout {
 }
 
 impl KeyColumn {
+    fn field<'a>(&self, tuple: &'a Tuple<'_>) -> Option<&'a Field<'a>> {
+        tuple.iter().find(|(name, _)| **name == *self.name.as_bytes()).map(|(_, field)| field)
+    }
+
     fn text<'a>(&self, tuple: &'a Tuple<'_>, old: Option<&'a Tuple<'_>>) -> Option<&'a str> {
-        match &tuple.iter().find(|(name, _)| **name == *self.name.as_bytes())?.1 {
+        match self.field(tuple)? {
             Field::Text(bytes) if self.is_utf8 || bytes.is_ascii() => str::from_utf8(bytes).ok(),
             Field::Unchanged => self.text(old?, None),
             Field::Text(_) | Field::Null => None,
@@ -65,12 +87,32 @@ impl KeyColumn {
     }
 
     fn value(&self, text: &str) -> Option<Value> {
-        let mut value = self.parse(text)?;
-        if !form::is_ready(value.as_ref(), self.agreed) {
-            value = form::conform(value.as_ref(), self.agreed).into_owned();
-        }
+        let value = self.conformed(self.parse(text)?);
         // No index lookup finds a key without a literal, such as a date before Christ, so its table is compared.
         (!self.needs_literal || literal::text(self.base, &value).is_some()).then_some(value)
+    }
+
+    /// Like `value`, with what a row keeps and a key ignores: padding, a decimal's scale, and the sign of zero.
+    fn stored_value(&self, text: &str) -> Option<Value> {
+        let is_verbatim = match (self.base, self.agreed) {
+            (Base::Char, Type::Stored) | (Base::Numeric, Type::Number { keeps_scale: true }) => {
+                true
+            }
+            (Base::Float4 | Base::Float8, Type::Stored) => text == MINUS_ZERO,
+            _ => false,
+        };
+        Some(self.conformed(if is_verbatim {
+            Value::Text(text.to_owned())
+        } else {
+            self.parse(text)?
+        }))
+    }
+
+    fn conformed(&self, value: Value) -> Value {
+        match form::is_ready(value.as_ref(), self.agreed) {
+            true => value,
+            false => form::conform(value.as_ref(), self.agreed).into_owned(),
+        }
     }
 
     /// Mirrors how the module `canonical` decodes the binary format.

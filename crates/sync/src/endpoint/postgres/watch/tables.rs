@@ -13,7 +13,7 @@ use crate::endpoint::postgres::base::Base;
 use crate::endpoint::postgres::read::TableReader;
 use crate::endpoint::postgres::relation::{Planned, Relation};
 use crate::endpoint::postgres::{PostgresEndpoint, literal};
-use crate::endpoint::watch::{Followed, TableProblems};
+use crate::endpoint::watch::{Followed, TableProblems, keyless_warning};
 use crate::endpoint::{Key, Plan, reached_end, stop_reading};
 
 pub(super) struct FollowedTable {
@@ -41,7 +41,7 @@ impl Coverage {
         publication: Option<&str>,
     ) -> Result<Coverage> {
         let mut coverage = Coverage::default();
-        for Followed { table, plan } in followed {
+        for followed @ Followed { table, plan } in followed {
             let columns = source.relations.get(&table.name).and_then(|it| it.planned(plan).ok());
             let mut parts = Vec::new();
             if let (Some(columns), Some(found)) = (columns, catalog.get(&table.name)) {
@@ -52,9 +52,12 @@ impl Coverage {
                         format!("GRANT SELECT ON {} TO {}", parts[0].sql, quoted(&server.user));
                     problems.push(format!("the user may not read {}: {grant};", table.name));
                 }
-                let key = columns[..plan.key].iter().map(|it| key_column(*it, server));
-                let key = key.collect::<Option<Vec<_>>>().unwrap_or_default();
-                coverage.add_layouts(&table.name, &parts, &key);
+                let logged = |columns: &[Planned<'_>]| {
+                    let columns = columns.iter().map(|it| key_column(*it, server));
+                    columns.collect::<Option<Vec<_>>>().unwrap_or_default()
+                };
+                let row = logged(if followed.takes_logged_rows() { &columns } else { &[] });
+                coverage.add_layouts(&table.name, &parts, &logged(&columns[..plan.key]), &row);
                 problems.extend(parts.iter().filter_map(storage_problem));
                 problems.extend(publication.and_then(|name| publication_problem(name, &parts)));
                 coverage.problems.extend(problems.into_iter().map(|it| (table.name.clone(), it)));
@@ -64,11 +67,15 @@ impl Coverage {
         Ok(coverage)
     }
 
-    fn add_layouts(&mut self, table: &str, parts: &[TablePart], key: &[KeyColumn]) {
+    fn add_layouts(
+        &mut self,
+        table: &str,
+        parts: &[TablePart],
+        key: &[KeyColumn],
+        row: &[KeyColumn],
+    ) {
         if key.is_empty() {
-            self.warnings.push(format!(
-                "{table} has no key that the log shows, so each change compares the whole table"
-            ));
+            self.warnings.push(keyless_warning(table, !row.is_empty()));
         }
         if key
             .iter()
@@ -95,6 +102,7 @@ impl Coverage {
                 version: part.version,
                 columns: key.to_vec(),
                 logs_old_key,
+                row: row.to_vec(),
             };
             self.layouts.insert(part.name.clone(), layout);
         }

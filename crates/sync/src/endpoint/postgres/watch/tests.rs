@@ -63,7 +63,13 @@ fn layout(base: Base) -> KeyLayout {
         needs_literal: true,
         is_utf8: true,
     };
-    KeyLayout { table: "t".into(), version: 1, columns: vec![column], logs_old_key: true }
+    KeyLayout {
+        table: "t".into(),
+        version: 1,
+        columns: vec![column],
+        logs_old_key: true,
+        row: Vec::new(),
+    }
 }
 
 fn key(text: &str) -> Key {
