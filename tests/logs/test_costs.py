@@ -36,9 +36,7 @@ def commits(file):
 
 def test_a_small_round_sends_few_statements(scene):
     a, b = filled(scene, "postgres", 1), scene.database("postgres")
-    scene.follow(logged(a), logged(b), "--create", "--every", "0s").wait_for(
-        '"following"'
-    )
+    scene.follow(logged(a), logged(b), "--create", "--every", "0s").wait_for('"following"')
 
     def update():
         n = a.value("UPDATE t SET n = n + 1 RETURNING n")

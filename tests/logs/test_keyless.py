@@ -25,9 +25,7 @@ def test_inserts_arrive_once_without_a_comparison(scene, engine, target):
     a = scene.database(engine, TABLE, insert(1))
     sync = follow(scene, a, scene.database(target))
     a.sql(insert(1))
-    assert not compared(
-        sync, before_snapshot=lambda: a.sql(insert(1)), begun=lambda: a.sql(insert(2))
-    )
+    assert not compared(sync, before_snapshot=lambda: a.sql(insert(1)), begun=lambda: a.sql(insert(2)))
     assert not compared(sync)
     a.sql(insert(3), "DELETE FROM t WHERE n = 2")
     assert compared(sync, begun=lambda: a.sql(insert(3))) == {"t"}

@@ -77,14 +77,8 @@ CHARSETS = {
 
 # Each type has its rule for what SQLite may store, and values.
 COMMON = {
-    **{
-        kind: (as_number, [-(1 << bits - 1), (1 << bits - 1) - 1])
-        for kind, bits in INTEGER_BITS.items()
-    },
-    **{
-        f"{kind} unsigned": (as_number, [0, (1 << bits) - 1])
-        for kind, bits in INTEGER_BITS.items()
-    },
+    **{kind: (as_number, [-(1 << bits - 1), (1 << bits - 1) - 1]) for kind, bits in INTEGER_BITS.items()},
+    **{f"{kind} unsigned": (as_number, [0, (1 << bits) - 1]) for kind, bits in INTEGER_BITS.items()},
     "int(5) zerofill": (as_number, [7]),
     "boolean": (as_number, [0, 1, 5]),
     "year": (as_number, [0, 1901, 2155]),
@@ -121,10 +115,7 @@ COMMON = {
         ["char(9)", "varchar(9)", "tinytext", "text", "mediumtext", "longtext"],
         (exactly, TEXTS),
     ),
-    **{
-        f"char(9) CHARSET {charset}": (exactly, [f"'{text} '"])
-        for charset, text in CHARSETS.items()
-    },
+    **{f"char(9) CHARSET {charset}": (exactly, [f"'{text} '"]) for charset, text in CHARSETS.items()},
     "varchar(9) COLLATE utf8mb4_bin": (exactly, TEXTS),
     "enum('2','1','it''s','')": (exactly, ["'1'", "'2'", "'it''s'", "''"]),
     "set('2','1','é')": (exactly, ["''", "'1'", "'é,1,2'"]),
@@ -132,10 +123,7 @@ COMMON = {
         ["binary(4)", "varbinary(9)", "tinyblob", "blob", "mediumblob", "longblob"],
         (as_bytes, BYTES),
     ),
-    **{
-        kind: (as_bytes, [shape(text), shape(text, 4326)])
-        for kind, text in SHAPES.items()
-    },
+    **{kind: (as_bytes, [shape(text), shape(text, 4326)]) for kind, text in SHAPES.items()},
 }
 TYPES = {
     "mariadb": COMMON
@@ -165,9 +153,7 @@ TYPES = {
         "vector(3)": (as_bytes, ["to_vector('[0.1, -2, 3e38]')", "to_vector('[1]')"]),
     },
 }
-NOT_LOGGED = "^decimal.*zerofill|gbk|sjis|json|vector|inet6|COMPRESSED|" + "|".join(
-    SHAPES
-)
+NOT_LOGGED = "^decimal.*zerofill|gbk|sjis|json|vector|inet6|COMPRESSED|" + "|".join(SHAPES)
 ESCAPES = {b"0": b"\0", b"t": b"\t", b"n": b"\n", b"\\": b"\\"}
 
 
@@ -182,17 +168,11 @@ def printed(database, columns):
         "--default-character-set=utf8mb4",
     ]
     query = f"SELECT {', '.join(f'{name} IS NULL, {name}' for name in columns)} FROM t ORDER BY id"
-    output = subprocess.check_output(
-        [client, *options, "-BN", database.name, "-e", query]
-    )
+    output = subprocess.check_output([client, *options, "-BN", database.name, "-e", query])
     rows = [line.split(b"\t") for line in output.split(b"\n")[:-1]]
 
     def value(is_null, text):
-        return (
-            None
-            if is_null == b"1"
-            else re.sub(rb"\\(.)", lambda match: ESCAPES[match[1]], text)
-        )
+        return None if is_null == b"1" else re.sub(rb"\\(.)", lambda match: ESCAPES[match[1]], text)
 
     return [list(map(value, row[::2], row[1::2], strict=True)) for row in rows]
 
@@ -201,9 +181,7 @@ def insert_rows(a, first_id):
     """Row n has the n-th value of each type, or NULL."""
     columns = [values for _, values in TYPES[a.engine].values()]
     for n in range(max(map(len, columns)) + 1):
-        values = ", ".join(
-            str(values[n]) if n < len(values) else "NULL" for values in columns
-        )
+        values = ", ".join(str(values[n]) if n < len(values) else "NULL" for values in columns)
         a.sql(
             "SET sql_mode = STRICT_ALL_TABLES",
             f"INSERT INTO t VALUES ({first_id + n}, {values})",
@@ -215,15 +193,9 @@ def assert_arrived(a, same_engine, file):
     columns = [f"c{number}" for number in range(len(types))]
     stored = file.sql(f"SELECT {', '.join(columns)} FROM t ORDER BY id")
     wrong = []
-    for rows in zip(
-        printed(a, columns), printed(same_engine, columns), stored, strict=True
-    ):
+    for rows in zip(printed(a, columns), printed(same_engine, columns), stored, strict=True):
         for kind, in_a, in_b, in_file in zip(types, *rows, strict=True):
-            is_right = (
-                in_a is in_file
-                if None in (in_a, in_file)
-                else types[kind][0](in_a, in_file)
-            )
+            is_right = in_a is in_file if None in (in_a, in_file) else types[kind][0](in_a, in_file)
             if in_b != in_a or not is_right:
                 wrong.append((kind, in_a, in_b, in_file))
     assert not wrong, f"B differs: {wrong}"
@@ -231,16 +203,10 @@ def assert_arrived(a, same_engine, file):
 
 @each(*MYSQLS)
 def test_every_type_arrives_as_the_client_prints_it(scene, engine):
-    columns = ", ".join(
-        f"c{number} {kind} NULL" for number, kind in enumerate(TYPES[engine])
-    )
+    columns = ", ".join(f"c{number} {kind} NULL" for number, kind in enumerate(TYPES[engine]))
     table = f"CREATE TABLE t (id int PRIMARY KEY, {columns})"
     # Such a table gets its new rows from the log, which does not show the values of some types.
-    logged = [
-        f"c{number}"
-        for number, kind in enumerate(TYPES[engine])
-        if not re.search(NOT_LOGGED, kind)
-    ]
+    logged = [f"c{number}" for number, kind in enumerate(TYPES[engine]) if not re.search(NOT_LOGGED, kind)]
     logged = ", ".join(logged)
     a = scene.database(engine, table)
     copies = [scene.database(engine), scene.database("sqlite")]
@@ -268,10 +234,7 @@ def test_vectors_are_inserted_and_updated(scene, engine):
         raise Skipped("this server has no VECTOR")
     vector = "vec_fromtext" if a.server.is_maria else "to_vector"
     a.sql("CREATE TABLE t (id int PRIMARY KEY, v vector(2) NOT NULL, w vector(1))")
-    a.sql(
-        "INSERT INTO t VALUES "
-        + ", ".join(f"({n}, {vector}('[{n}, -0.1]'), NULL)" for n in range(60))
-    )
+    a.sql("INSERT INTO t VALUES " + ", ".join(f"({n}, {vector}('[{n}, -0.1]'), NULL)" for n in range(60)))
     scene.run("sync", a, b, "--create")
     a.sql(f"UPDATE t SET v = {vector}('[2, 3e9]'), w = {vector}('[2]')")
     scene.run("sync", a, b)

@@ -125,9 +125,7 @@ PRINTED |= {
 }
 SAMPLES = {name: samples for name, (samples, _) in CONVERTED.items()} | PRINTED
 # What a table without a key gets from the log. Two servers exchange the other types in a form that the log lacks.
-LOGGED = "SELECT id, {} FROM plain".format(
-    ", ".join(f'"{name}"' for name in SAMPLES if name not in ("xml", "cidr"))
-)
+LOGGED = "SELECT id, {} FROM plain".format(", ".join(f'"{name}"' for name in SAMPLES if name not in ("xml", "cidr")))
 
 SETTINGS = {
     "array_nulls": "off",
@@ -152,26 +150,16 @@ SHAPES = {
 
 
 def literal(name, row):
-    return (
-        f'$${SAMPLES[name][row]}$$::"{name}"'
-        if row < len(SAMPLES[name])
-        else f'NULL::"{name}"'
-    )
+    return f'$${SAMPLES[name][row]}$$::"{name}"' if row < len(SAMPLES[name]) else f'NULL::"{name}"'
 
 
 def create(database):
     """Returns the types that can be a key. Each has a table of its own."""
     database.sql(
         USER_TYPES,
-        *(
-            f'CREATE DOMAIN inner_{name} AS "{name}"; CREATE DOMAIN outer_{name} AS inner_{name}'
-            for name in SAMPLES
-        ),
+        *(f'CREATE DOMAIN inner_{name} AS "{name}"; CREATE DOMAIN outer_{name} AS inner_{name}' for name in SAMPLES),
         "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO follower; GRANT ALL ON SCHEMA public TO follower",
-        *(
-            f"ALTER ROLE follower IN DATABASE {database.name} SET {name} = '{it}'"
-            for name, it in SETTINGS.items()
-        ),
+        *(f"ALTER ROLE follower IN DATABASE {database.name} SET {name} = '{it}'" for name, it in SETTINGS.items()),
     )
     for table, (kind, _) in SHAPES.items():
         columns = ", ".join(f'"{name}" {kind.format(name)}' for name in SAMPLES)
@@ -180,9 +168,7 @@ def create(database):
     keys = []
     for name in PRINTED:
         with suppress(*DRIVER_ERRORS):
-            database.sql(
-                f'CREATE TABLE key_{name} (id int, "{name}" outer_{name} PRIMARY KEY)'
-            )
+            database.sql(f'CREATE TABLE key_{name} (id int, "{name}" outer_{name} PRIMARY KEY)')
             keys.append(name)
     return keys
 
@@ -193,22 +179,13 @@ def changes(keys):
     inserts, updates = [], []
     for table, (_, value) in SHAPES.items():
         for row in rows:
-            values = ", ".join(
-                value.format(name, literal(name, row)) for name in SAMPLES
-            )
+            values = ", ".join(value.format(name, literal(name, row)) for name in SAMPLES)
             inserts.append(f"INSERT INTO {table} VALUES ({row}, {values})")
-        updates.append(
-            f"UPDATE {table} SET id = id + 100; UPDATE {table} SET id = (id + 1) % {len(rows)}"
-        )
+        updates.append(f"UPDATE {table} SET id = id + 100; UPDATE {table} SET id = (id + 1) % {len(rows)}")
     inserts.append(f"INSERT INTO keyless {LOGGED}")
     for name in keys:
-        inserts += [
-            f"INSERT INTO key_{name} VALUES ({row}, {literal(name, row)})"
-            for row in range(len(SAMPLES[name]))
-        ]
-        updates.append(
-            f"UPDATE key_{name} SET id = id + 1; DELETE FROM key_{name} WHERE id = 2"
-        )
+        inserts += [f"INSERT INTO key_{name} VALUES ({row}, {literal(name, row)})" for row in range(len(SAMPLES[name]))]
+        updates.append(f"UPDATE key_{name} SET id = id + 1; DELETE FROM key_{name} WHERE id = 2")
     yield "; ".join(inserts)
     yield "; ".join(updates)
 
@@ -228,9 +205,7 @@ def printed(database, tables):
     ]
     script = "".join(f"TABLE {table};\n\\echo '\\004'\n" for table in tables)
     environment = {"PGCLIENTENCODING": "UTF8", "PATH": os.environ["PATH"]}
-    output = subprocess.run(
-        command, input=script.encode(), env=environment, capture_output=True, check=True
-    ).stdout
+    output = subprocess.run(command, input=script.encode(), env=environment, capture_output=True, check=True).stdout
     found = {}
     for table, result in zip(tables, output.decode().split("\4\n")[:-1], strict=True):
         names, *rows, _footer = (line.split("\1") for line in result.split("\2"))
@@ -243,15 +218,9 @@ def printed(database, tables):
 def stored(file, tables):
     found = {}
     for table in tables:
-        names = [
-            name
-            for (name,) in file.sql(f"SELECT name FROM pragma_table_info('{table}')")
-        ]
+        names = [name for (name,) in file.sql(f"SELECT name FROM pragma_table_info('{table}')")]
         for key, *values in file.rows(table):
-            found |= {
-                (table, key, name): value
-                for name, value in zip(names[1:], values, strict=True)
-            }
+            found |= {(table, key, name): value for name, value in zip(names[1:], values, strict=True)}
     return found
 
 
@@ -265,25 +234,15 @@ def assert_as_printed(a, b):
         for (table, key, name), text in wanted.items():
             if name in CONVERTED and table != "arrays" and text is not None:
                 wanted[table, key, name] = CONVERTED[name][1](text)
-    wrong = {
-        it: (wanted.get(it), found.get(it))
-        for it in wanted | found
-        if wanted.get(it, ()) != found.get(it, ())
-    }
+    wrong = {it: (wanted.get(it), found.get(it)) for it in wanted | found if wanted.get(it, ()) != found.get(it, ())}
     assert wanted and not wrong, f"B differs from psql: {wrong}"
 
 
 def test_no_built_in_type_lacks_a_sample(scene):
-    assert (
-        not {name for (name,) in scene.database("postgres").sql(BUILT_IN)}
-        - SAMPLES.keys()
-        - INTERNAL
-    )
+    assert not {name for (name,) in scene.database("postgres").sql(BUILT_IN)} - SAMPLES.keys() - INTERNAL
 
 
-@each(
-    *((mode, target) for mode in ("poll", "log") for target in ("sqlite", "postgres"))
-)
+@each(*((mode, target) for mode in ("poll", "log") for target in ("sqlite", "postgres")))
 def test_every_type_arrives_as_psql_prints_it(scene, mode, target):
     a, b = scene.database("postgres"), scene.database(target)
     keys = create(a)
@@ -293,16 +252,10 @@ def test_every_type_arrives_as_psql_prints_it(scene, mode, target):
     addresses = (a.follower_url, b.follower_url)
     # SQLite gets a column for long numbers only if A has one at the start.
     a.sql(
-        *(
-            f'INSERT INTO {table} (id, "numeric") VALUES (-1, {literal("numeric", 1)})'
-            for table in ("plain", "domains")
-        )
+        *(f'INSERT INTO {table} (id, "numeric") VALUES (-1, {literal("numeric", 1)})' for table in ("plain", "domains"))
     )
     a.sql(f"INSERT INTO keyless {LOGGED}")
-    sync = (
-        mode == "log"
-        and scene.step(*addresses, "--create", "--yes", check=False).settle()
-    )
+    sync = mode == "log" and scene.step(*addresses, "--create", "--yes", check=False).settle()
     a.sql("DELETE FROM plain; DELETE FROM domains")
     for script in changes(keys):
         a.sql(script)
@@ -322,13 +275,9 @@ def test_a_logged_row_keeps_what_a_key_ignores(scene):
     )
     b = scene.database("postgres")
     sync = scene.step(a, b, "--create", check=False).settle()
-    a.sql(
-        "INSERT INTO t VALUES ('a', 1.50, 10, '-0', '-0'), ('', 'NaN', 0, 'NaN', '-Infinity')"
-    )
+    a.sql("INSERT INTO t VALUES ('a', 1.50, 10, '-0', '-0'), ('', 'NaN', 0, 'NaN', '-Infinity')")
     sync.settle()
-    assert sorted(b.sql("SELECT t::text FROM t")) == sorted(
-        a.sql("SELECT t::text FROM t")
-    )
+    assert sorted(b.sql("SELECT t::text FROM t")) == sorted(a.sql("SELECT t::text FROM t"))
 
 
 @each("sqlite", "postgres")
@@ -346,18 +295,14 @@ def test_an_xml_column_takes_documents_as_they_are_written(scene, source):
 @each(("cidr", "inet"), ("inet", "cidr"))
 def test_a_single_host_moves_between_cidr_and_inet(scene, source, target):
     table = "CREATE TABLE t (id int PRIMARY KEY, address {})"
-    a = scene.database(
-        "postgres", table.format(source), "INSERT INTO t VALUES (1, '192.0.2.7')"
-    )
+    a = scene.database("postgres", table.format(source), "INSERT INTO t VALUES (1, '192.0.2.7')")
     b = scene.database("postgres", table.format(target))
     scene.run("sync", a, b)
     assert b.value("SELECT address::text FROM t") == "192.0.2.7/32"
 
 
 def test_a_logged_name_follows_the_schema_in_the_url(scene):
-    a = scene.database(
-        "postgres", "CREATE SCHEMA app; CREATE TABLE app.t (id regclass PRIMARY KEY)"
-    )
+    a = scene.database("postgres", "CREATE SCHEMA app; CREATE TABLE app.t (id regclass PRIMARY KEY)")
     b = scene.database("sqlite")
     sync = scene.step(f"{a}?schema=app", b, "--create").settle()
     a.sql("INSERT INTO app.t VALUES ('app.t')")
