@@ -121,7 +121,7 @@ fn put(
     applied: &mut Applied,
 ) -> Result<(), WriteError> {
     let insert = RowWriter::new(plan, insert_sql(plan, &plan.names(), conflict));
-    let update = RowWriter::new(plan, update_sql(plan, conflict));
+    let mut update = RowUpdater::new(plan, conflict);
     let mut removed = Vec::new();
     let blame = |at| move |error: WriteError| suspect::blame(error.0, at);
     for (at, (key, row)) in puts.iter().enumerate() {
@@ -146,8 +146,9 @@ fn put(
             (None, SqliteStrategy::InPlace) => {
                 insert.write(transaction, &values, row).map_err(blame(at))?
             }
-            (Some(_), SqliteStrategy::InPlace) => {
-                update.write(transaction, &values, row).map_err(blame(at))?
+            (Some(old), SqliteStrategy::InPlace) => {
+                let writer = update.writer_for(&old.values, &values);
+                writer.write(transaction, &values, row).map_err(blame(at))?
             }
         }
     }
@@ -161,7 +162,34 @@ fn put(
     Ok(())
 }
 
-/// A statement that writes one row.
+/// Sets only the columns that have changed in some row of the batch. SQLite rewrites the index entries of every column that
+/// an UPDATE names, and all of them if it names the key.
+struct RowUpdater<'a> {
+    conflict: &'a str,
+    is_set: Vec<bool>,
+    writer: RowWriter<'a>,
+}
+
+impl<'a> RowUpdater<'a> {
+    fn new(plan: &'a Plan, conflict: &'a str) -> RowUpdater<'a> {
+        let is_set = vec![false; plan.columns.len()];
+        RowUpdater { conflict, is_set, writer: RowWriter::new(plan, String::new()) }
+    }
+
+    fn writer_for(&mut self, old: &[Value], new: &[Value]) -> &RowWriter<'a> {
+        // If the file's spelling hides the difference, the whole row is written, and checked.
+        let is_hidden = old == new;
+        let needed = (0..new.len()).map(|at| self.is_set[at] || is_hidden || old[at] != new[at]);
+        if !needed.clone().eq(self.is_set.iter().copied()) {
+            self.is_set = needed.collect();
+            let plan = self.writer.plan;
+            self.writer = RowWriter::new(plan, update_sql(plan, &self.is_set, self.conflict));
+        }
+        &self.writer
+    }
+}
+
+/// A statement that writes one row. It takes as many of the row's values as it has parameters.
 struct RowWriter<'a> {
     plan: &'a Plan,
     plain: String,
@@ -187,6 +215,7 @@ impl<'a> RowWriter<'a> {
     ) -> Result<(), WriteError> {
         if self.affinities.iter().zip(values).all(|(column, value)| column.keeps(value)) {
             let mut statement = transaction.prepare_cached(&self.plain)?;
+            let values = &values[..statement.parameter_count()];
             statement.execute(params_from_iter(values.iter().map(sql_value)))?;
             return Ok(());
         }
@@ -200,6 +229,7 @@ impl<'a> RowWriter<'a> {
         wanted: &[u8],
     ) -> Result<(), WriteError> {
         let mut statement = transaction.prepare_cached(&self.checked)?;
+        let values = &values[..statement.parameter_count()];
         let mut written = statement.query(params_from_iter(values.iter().map(sql_value)))?;
         let mut renderer = read::SqliteRenderer::new(self.plan);
         while let Some(row) = written.next()? {
@@ -290,8 +320,8 @@ fn insert_sql(plan: &Plan, names: &[String], conflict: &str) -> String {
     format!("INSERT {conflict} INTO {} ({}) VALUES ({places})", quoted(&plan.table), list(&names))
 }
 
-fn update_sql(plan: &Plan, conflict: &str) -> String {
-    let columns = plan.columns.iter().enumerate();
+fn update_sql(plan: &Plan, is_set: &[bool], conflict: &str) -> String {
+    let columns = plan.columns.iter().enumerate().filter(|(i, _)| is_set[*i]);
     let set = columns.map(|(i, column)| format!("{} = ?{}", quoted(&column.name), i + 1));
     let set = set.collect::<Vec<_>>().join(", ");
     format!("UPDATE {conflict} {} SET {set} WHERE {}", quoted(&plan.table), key_condition(plan))

@@ -216,11 +216,20 @@ pub(super) fn ranges(
         let read = |plan: &Plan, sink: &mut Sink<'_>| every(connection, plan, sink);
         return sorted_apart(plan, ranges, |_| Type::Stored, read, sink);
     }
-    let read = in_order(connection, plan, ranges, sink);
+    let read = in_order(connection, plan, &joined(ranges), sink);
     if read.as_ref().is_err_and(|error| error.code() == OUT_OF_ORDER) {
         unordered.insert(plan.table.clone());
     }
     read
+}
+
+/// Joins the ranges that touch, because each one costs a search from the root.
+fn joined(ranges: &[Range]) -> Vec<Range> {
+    let join = |run: &[Range]| Range {
+        after: run[0].after.clone(),
+        upto: run[run.len() - 1].upto.clone(),
+    };
+    ranges.chunk_by(|one, next| one.upto.is_some() && one.upto == next.after).map(join).collect()
 }
 
 fn in_order(

@@ -56,6 +56,21 @@ fn a_collation_brings_no_other_row_into_it() {
     assert_eq!(shown(&mut endpoint, "k, v"), "A,2 B,new b,3");
 }
 
+#[test]
+fn an_update_sets_only_the_columns_that_its_batch_changes() {
+    let mut endpoint = endpoint(
+        "CREATE TABLE t (id INTEGER PRIMARY KEY, a, b, indexed); \
+         INSERT INTO t VALUES (1, 1, 1, 1), (2, 2, 2, 2), (3, 3, 3, 3); \
+         CREATE TEMP TRIGGER named AFTER UPDATE OF id, indexed ON t \
+         BEGIN SELECT raise(ABORT, 'an index is rewritten'); END",
+    );
+    let plan = plan(&[("id", "INTEGER"), ("a", ""), ("b", ""), ("indexed", "")]);
+    let puts = [[1, 9, 1, 1], [2, 2, 9, 2], [3, 9, 3, 3]].map(|row| put(&row.map(Value::Integer)));
+    let batch = Batch { plan: &plan, puts: &puts, deletes: &[], state: &[] };
+    assert_eq!(endpoint.apply(&batch).unwrap().updated, 3);
+    assert_eq!(shown(&mut endpoint, "id, a, b, indexed"), "1,9,1,1 2,2,9,2 3,9,3,3");
+}
+
 /// A row that is in the way stays, and the one that cannot come is refused, whatever the table says.
 #[test]
 fn what_a_table_does_about_conflicts_is_not_done() {
