@@ -315,7 +315,8 @@ impl<R: BufRead> CsvParser<R> {
                     }
                 }
             }
-            self.input.consume(used);
+            // A caller may go on after an error, and must not begin within a character.
+            self.input.consume(used - usize::from(done.is_some_and(|byte| !byte.is_ascii())));
             match done {
                 Some(b'\n') => return Ok(self.close(quoted)),
                 Some(_) if at == ParserState::Bare => return Err(self.alone()),
@@ -453,6 +454,15 @@ mod tests {
         ] {
             assert_eq!(texts(text), expected, "{text:?}");
         }
+    }
+
+    /// The search for the delimiter goes on after errors.
+    #[test]
+    fn an_error_ends_before_a_whole_character() {
+        let mut records = CsvParser::new("\"x\"Öl,2\n".as_bytes(), b',');
+        assert!(records.next().is_err());
+        let rest = records.next().unwrap().unwrap();
+        assert_eq!(Vec::from_iter(rest.fields()), [("Öl", false), ("2", false)]);
     }
 
     /// Files written with `', '.join(…)` kept the quotes of their values, and those with a delimiter at the end of each
