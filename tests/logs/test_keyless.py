@@ -1,6 +1,6 @@
 """Inserts into a table without a key come from the log, and each must arrive exactly once."""
 
-from harness import SERVERS, each
+from harness import SERVERS, each, wait_until
 
 TABLE = "CREATE TABLE t (n int, note text)"
 
@@ -31,7 +31,7 @@ def test_inserts_arrive_once_without_a_comparison(scene, engine, target):
     assert compared(sync, begun=lambda: a.sql(insert(3))) == {"t"}
     assert not compared(sync)
 
-    # As with --state, where a crash can come between the rows and the floor.
+    # The first round after a start cannot know what B has.
     a.sql(insert(4))
     sync.run_to("read")
     sync.kill()
@@ -77,3 +77,23 @@ def test_a_refused_row_is_held_and_the_others_arrive(scene):
     a.sql(insert(1))
     sync.settle()
     assert b.rows("t") == [it for it in a.rows("t") if it[0] == 1]
+
+
+def test_equal_held_rows_all_arrive_if_b_relents_during_a_retry(scene):
+    tables = [f"t{n}" for n in range(6)]
+    a = scene.database("postgres", *(f"CREATE TABLE {t} (n int); INSERT INTO {t} VALUES (1), (1), (1)" for t in tables))
+    refusing = "CREATE SEQUENCE {0}_tries; CREATE TABLE {0} (n int CHECK (nextval('{0}_tries') > 1000))"
+    b = scene.database("postgres", *map(refusing.format, tables))
+    sync = scene.step(a, b, check=False).settle()
+    assert not b.rows("t0")
+    b.sql(*(f"SELECT setval('{t}_tries', {1000 - refusals})" for refusals, t in enumerate(tables)))
+    wait_until("all rows arrive", lambda: sync.settle() and all(len(b.rows(t)) >= 3 for t in tables))
+    assert all(b.rows(t) == a.rows(t) for t in tables)
+
+
+def test_with_a_state_file_an_insert_that_another_sync_has_copied_arrives_once(scene):
+    a = scene.database("postgres", TABLE)
+    sync = follow(scene, a, scene.database("sqlite"), "--state", "state.json")
+    a.sql(insert(1))
+    sync.copy.sql(insert(1))
+    assert compared(sync) == {"t"}

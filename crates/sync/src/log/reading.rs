@@ -137,11 +137,12 @@ impl<'t> RoundReader<'_, 't> {
     }
 
     /// Whether a table without a key needs only its inserted rows: B has exactly the last confirmed snapshot, and
-    /// nothing else in this round reads the table.
+    /// nothing else in this round reads the table. A state file would not show a late commit, or another sync's.
     fn may_append(&self, at: usize) -> bool {
         let state = &self.states[at];
         self.tables.pairs[at].plan_a().is_multiset()
             && self.is_write_confirmed
+            && self.options.state_file.is_none()
             && state.comparison.is_none()
             && state.refusal.is_none()
             && !self.states.held.contains_key(&at)

@@ -113,6 +113,10 @@ fn collect_puts(
     let missing = missing_parents(sides.b, jobs, at)?;
     let job = &mut jobs[at];
     let plan = job.pair.plan_a();
+    // A new row may have to wait for an equal one.
+    if plan.is_multiset() && !job.held.rows.is_empty() {
+        return Ok(None);
+    }
     let mut puts = Vec::new();
     let takes_pieces = !sides.b.sends_every_row();
     let read = wanted(sides.a, plan, &mut job.work, None, None, &mut |key, row| {

@@ -303,6 +303,11 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     }
 
     pub(crate) fn write_with(&mut self, part: SubBatch<'_>, pauses: &[Duration]) -> Result<()> {
+        let unblocked = self.hold_later_copies(part.puts)?;
+        let part = SubBatch { puts: unblocked.as_deref().unwrap_or(part.puts), ..part };
+        if unblocked.is_some() && part.len() == 0 {
+            return Ok(());
+        }
         let mut pauses_left = pauses.iter();
         let waits_for_locks =
             !pauses.is_empty() && self.b.site().is_some() && self.b.engine() != Engine::Sqlite;

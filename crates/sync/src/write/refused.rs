@@ -12,12 +12,13 @@
 //! a transient error, such as a unique value of a row yet to be deleted, is held whole instead, because held rows are
 //! retried together.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use syncline_base::codes;
-use syncline_base::error::{Error, Result};
+use syncline_base::error::{Error, Kind, Result};
 
-use crate::endpoint::{Key, Row, suspect};
+use crate::endpoint::{Key, Row, canon, suspect};
 
 use super::apply::{SubBatch, TableWriter};
 use crate::compare::work::Spool;
@@ -139,6 +140,34 @@ impl TableWriter<'_, '_> {
         }
         part.puts.iter().try_for_each(|(key, row)| self.hold(key.clone(), Some(row), error))?;
         part.deletes.iter().try_for_each(|key| self.hold(key.clone(), None, error))
+    }
+
+    /// Equal rows without a key are numbered, and those in B always have the lowest numbers. If a later copy went in
+    /// before a held one, the held one would seem to be there. Returns the other rows, if any copy has to wait.
+    pub(super) fn hold_later_copies(
+        &mut self,
+        puts: &[(Key, Row)],
+    ) -> Result<Option<Vec<(Key, Row)>>> {
+        if !self.pair.plan_b().is_multiset() || self.held.is_empty() {
+            return Ok(None);
+        }
+        let mut is_blocked = BTreeMap::from_iter(puts.iter().map(|(key, _)| (key, false)));
+        for key in Vec::from_iter(is_blocked.keys().copied()) {
+            let (hash, nth) = canon::split_multiset_key(key)?;
+            let Some(earlier) = nth.checked_sub(1).map(|it| canon::multiset_key(hash, it)) else {
+                continue;
+            };
+            let in_batch = is_blocked.get(&earlier).copied();
+            is_blocked.insert(key, in_batch.unwrap_or_else(|| self.held.contains_key(&earlier)));
+        }
+        let (later, others): (Vec<_>, Vec<_>) =
+            puts.iter().cloned().partition(|(key, _)| is_blocked[key]);
+        if later.is_empty() {
+            return Ok(None);
+        }
+        let why = Error::new(Kind::Behind, codes::PARENT_HELD, "an equal row is held");
+        self.hold_all(SubBatch { puts: &later, deletes: &[] }, &why)?;
+        Ok(Some(others))
     }
 
     fn halve_or_hold(
