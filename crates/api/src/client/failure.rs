@@ -61,6 +61,7 @@ pub enum Failure {
 
 impl Failure {
     /// Whether the request was refused for its size. A node answers 413 with its error, and a proxy with a page of its own.
+    #[doc(hidden)]
     pub fn is_too_large(&self) -> bool {
         matches!(
             self,
