@@ -3,7 +3,7 @@
 use syncline_base::error::Result;
 use syncline_base::test_hooks;
 
-use crate::endpoint::{Batch, Key, Row, reached_end, stop_reading};
+use crate::endpoint::{Batch, Key, Row, canon, reached_end, stop_reading};
 use crate::guard::hidden::take_contested;
 use crate::job::TableJob;
 use crate::job::context::WriteContext;
@@ -113,10 +113,6 @@ fn collect_puts(
     let missing = missing_parents(sides.b, jobs, at)?;
     let job = &mut jobs[at];
     let plan = job.pair.plan_a();
-    // A new row may have to wait for an equal one.
-    if plan.is_multiset() && !job.held.rows.is_empty() {
-        return Ok(None);
-    }
     let mut puts = Vec::new();
     let takes_pieces = !sides.b.sends_every_row();
     let read = wanted(sides.a, plan, &mut job.work, None, None, &mut |key, row| {
@@ -129,6 +125,8 @@ fn collect_puts(
         if *bytes > writing.rate.batch_bytes
             || takes_pieces && is_large(row)
             || blocked_by(&missing, plan, key, row)?.is_some()
+            || plan.is_multiset()
+                && canon::earlier_copy(key)?.is_some_and(|it| job.held.rows.contains_key(&it))
         {
             return Err(stop_reading());
         }

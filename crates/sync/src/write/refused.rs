@@ -153,10 +153,7 @@ impl TableWriter<'_, '_> {
         }
         let mut is_blocked = BTreeMap::from_iter(puts.iter().map(|(key, _)| (key, false)));
         for key in Vec::from_iter(is_blocked.keys().copied()) {
-            let (hash, nth) = canon::split_multiset_key(key)?;
-            let Some(earlier) = nth.checked_sub(1).map(|it| canon::multiset_key(hash, it)) else {
-                continue;
-            };
+            let Some(earlier) = canon::earlier_copy(key)? else { continue };
             let in_batch = is_blocked.get(&earlier).copied();
             is_blocked.insert(key, in_batch.unwrap_or_else(|| self.held.contains_key(&earlier)));
         }

@@ -289,6 +289,12 @@ pub fn multiset_key(hash: Digest, nth: u32) -> Vec<u8> {
     [&hash.to_bytes()[..], &nth.to_be_bytes()].concat()
 }
 
+/// The [`multiset_key`] of the equal row before this one, unless this is the first.
+pub(crate) fn earlier_copy(key: &[u8]) -> Result<Option<Vec<u8>>> {
+    let (hash, nth) = split_multiset_key(key)?;
+    Ok(nth.checked_sub(1).map(|earlier| multiset_key(hash, earlier)))
+}
+
 /// The hash of [`multiset_key`], and which one of the equal rows.
 pub(crate) fn split_multiset_key(mut key: &[u8]) -> Result<(Digest, u32)> {
     let hash = Digest::from_bytes(take_array(&mut key)?);
