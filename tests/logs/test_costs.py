@@ -9,11 +9,7 @@ TABLE = "CREATE TABLE t (id int PRIMARY KEY, n int{})"
 
 def filled(scene, engine, rows, value="i"):
     numbers = f"WITH RECURSIVE numbers(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM numbers WHERE i < {rows})"
-    return scene.database(
-        engine,
-        TABLE.format(""),
-        f"INSERT INTO t {numbers} SELECT i, {value} FROM numbers",
-    )
+    return scene.database(engine, TABLE.format(""), f"INSERT INTO t {numbers} SELECT i, {value} FROM numbers")
 
 
 def logged(database):
@@ -48,15 +44,7 @@ def test_a_small_round_sends_few_statements(scene):
 
 def test_a_first_load_does_not_describe_b_for_each_slice(scene):
     a, b = filled(scene, "postgres", 50), scene.database("postgres")
-    sync = scene.spawn(
-        "sync",
-        a,
-        logged(b),
-        "--log",
-        "--json",
-        "--create",
-        environment={"SYNCLINE_SLICE_ROWS": "1"},
-    )
+    sync = scene.spawn("sync", a, logged(b), "--log", "--json", "--create", environment={"SYNCLINE_SLICE_ROWS": "1"})
     sent = statements(b.server, lambda: sync.wait_for('"following"'))
     assert 0 < sum("FROM pg_trigger" in sql for sql in sent) < 25
 

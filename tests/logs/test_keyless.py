@@ -56,15 +56,7 @@ def test_an_insert_that_is_logged_but_invisible_waits(scene, engine):
 def test_logged_rows_that_were_rolled_back_do_not_arrive(scene):
     a = scene.database("mariadb", TABLE, "CREATE TABLE other (n int) ENGINE = MyISAM")
     sync = follow(scene, a, scene.database("sqlite"), "--exclude", "other")
-    a.sql(
-        "BEGIN",
-        insert(1),
-        "SAVEPOINT s",
-        insert(2),
-        "INSERT INTO other VALUES (1)",
-        "ROLLBACK TO s",
-        "COMMIT",
-    )
+    a.sql("BEGIN", insert(1), "SAVEPOINT s", insert(2), "INSERT INTO other VALUES (1)", "ROLLBACK TO s", "COMMIT")
     assert compared(sync) == {"t"}
 
 

@@ -48,12 +48,7 @@ def shape(text, *srid):
 
 TEXTS = ["''", "' é😀 '", r"'a\t\n\0\\'", "'NULL'", "'007'", "'1.50'"]
 BYTES = ["''", "x'00ff20'", "'12'"]
-DOCUMENTS = [
-    """'{"b": 10.0, "a": [1.50, 1e2, 18446744073709551615, null]}'""",
-    "'\"é\\\\n\"'",
-    "'null'",
-    "'1.5'",
-]
+DOCUMENTS = ["""'{"b": 10.0, "a": [1.50, 1e2, 18446744073709551615, null]}'""", "'\"é\\\\n\"'", "'null'", "'1.5'"]
 SHAPES = {
     "point": "POINT(1 -2.5)",
     "linestring": "LINESTRING(0 0,1 1)",
@@ -65,15 +60,7 @@ SHAPES = {
     "geometry": "POINT(3 4)",
 }
 INTEGER_BITS = {"tinyint": 8, "smallint": 16, "mediumint": 24, "int": 32, "bigint": 64}
-CHARSETS = {
-    "latin1": "é€",
-    "cp1251": "Жя",
-    "gbk": "中文",
-    "sjis": "表ｱ",
-    "utf8mb3": "字",
-    "ucs2": "é†",
-    "utf16": "😀",
-}
+CHARSETS = {"latin1": "é€", "cp1251": "Жя", "gbk": "中文", "sjis": "表ｱ", "utf8mb3": "字", "ucs2": "é†", "utf16": "😀"}
 
 # Each type has its rule for what SQLite may store, and values.
 COMMON = {
@@ -86,10 +73,7 @@ COMMON = {
     "decimal(6,2) zerofill": (as_number, ["1.5", 0]),
     "float": (as_float, ["0.1", "-3.40282e38", "1.17549e-38", "16777216", "1.2345678"]),
     "float(9,4)": (as_float, ["1.2346", "-0.5"]),
-    "double": (
-        as_number,
-        ["0.30000000000000004e0", "-1.7976931348623157e308", "5e-324", "1e15"],
-    ),
+    "double": (as_number, ["0.30000000000000004e0", "-1.7976931348623157e308", "5e-324", "1e15"]),
     "double(20,3)": (as_number, ["1.235", "-0.1"]),
     "bit(1)": (as_bits, [0, 1]),
     "bit(9)": (as_bits, [65, 256]),
@@ -97,45 +81,22 @@ COMMON = {
     "date": (exactly, ["'0000-00-00'", "'2024-00-00'", "'0001-01-01'", "'9999-12-31'"]),
     "time": (as_time, ["'-838:59:59'", "'838:59:59'", "'24:00:00'", "0"]),
     "time(6)": (as_time, ["'-00:00:00.000001'", "'100:00:00.5'"]),
-    "datetime": (
-        as_time,
-        [
-            "'0000-00-00'",
-            "'2024-05-00 01:02:03'",
-            "'0001-01-01'",
-            "'9999-12-31 23:59:59'",
-        ],
-    ),
+    "datetime": (as_time, ["'0000-00-00'", "'2024-05-00 01:02:03'", "'0001-01-01'", "'9999-12-31 23:59:59'"]),
     "datetime(6)": (as_time, ["'2024-02-29 12:00:10'", "'9999-12-31 23:59:59.999999'"]),
-    "timestamp(3)": (
-        as_time,
-        ["0", "'1970-01-01 00:00:01'", "'2038-01-19 03:14:07.120'"],
-    ),
-    **dict.fromkeys(
-        ["char(9)", "varchar(9)", "tinytext", "text", "mediumtext", "longtext"],
-        (exactly, TEXTS),
-    ),
+    "timestamp(3)": (as_time, ["0", "'1970-01-01 00:00:01'", "'2038-01-19 03:14:07.120'"]),
+    **dict.fromkeys(["char(9)", "varchar(9)", "tinytext", "text", "mediumtext", "longtext"], (exactly, TEXTS)),
     **{f"char(9) CHARSET {charset}": (exactly, [f"'{text} '"]) for charset, text in CHARSETS.items()},
     "varchar(9) COLLATE utf8mb4_bin": (exactly, TEXTS),
     "enum('2','1','it''s','')": (exactly, ["'1'", "'2'", "'it''s'", "''"]),
     "set('2','1','é')": (exactly, ["''", "'1'", "'é,1,2'"]),
-    **dict.fromkeys(
-        ["binary(4)", "varbinary(9)", "tinyblob", "blob", "mediumblob", "longblob"],
-        (as_bytes, BYTES),
-    ),
+    **dict.fromkeys(["binary(4)", "varbinary(9)", "tinyblob", "blob", "mediumblob", "longblob"], (as_bytes, BYTES)),
     **{kind: (as_bytes, [shape(text), shape(text, 4326)]) for kind, text in SHAPES.items()},
 }
 TYPES = {
     "mariadb": COMMON
     | {
         "json": (as_document, DOCUMENTS),
-        "uuid": (
-            exactly,
-            [
-                "'6BA7B810-9dad-11d1-80b4-00c04fd430c8'",
-                "'f47ac10b58cc4372a5670e02b2c3d420'",
-            ],
-        ),
+        "uuid": (exactly, ["'6BA7B810-9dad-11d1-80b4-00c04fd430c8'", "'f47ac10b58cc4372a5670e02b2c3d420'"]),
         "inet4": (exactly, ["'10.0.0.1'", "'0.0.0.0'"]),
         "inet6": (exactly, ["'::'", "'::ffff:1.2.3.4'", "'2001:DB8:0:0:1:0:0:1'"]),
         "text COMPRESSED": (exactly, ["repeat('é', 500)"]),
@@ -143,13 +104,7 @@ TYPES = {
     },
     "mysql": COMMON
     | {
-        "json": (
-            as_document,
-            [
-                *DOCUMENTS,
-                "json_array(1.25, DATE '2024-02-29', TIME '01:02:03', x'00ff')",
-            ],
-        ),
+        "json": (as_document, [*DOCUMENTS, "json_array(1.25, DATE '2024-02-29', TIME '01:02:03', x'00ff')"]),
         "vector(3)": (as_bytes, ["to_vector('[0.1, -2, 3e38]')", "to_vector('[1]')"]),
     },
 }
@@ -161,12 +116,7 @@ def printed(database, columns):
     """The rows of `t` in the order of their ids, as the client prints them."""
     server = database.server
     client = shutil.which("mysql", path=server.program.parent) or "mariadb"
-    options = [
-        "--no-defaults",
-        f"--socket={server.folder}/socket",
-        "--user=root",
-        "--default-character-set=utf8mb4",
-    ]
+    options = ["--no-defaults", f"--socket={server.folder}/socket", "--user=root", "--default-character-set=utf8mb4"]
     query = f"SELECT {', '.join(f'{name} IS NULL, {name}' for name in columns)} FROM t ORDER BY id"
     output = subprocess.check_output([client, *options, "-BN", database.name, "-e", query])
     rows = [line.split(b"\t") for line in output.split(b"\n")[:-1]]
@@ -182,10 +132,7 @@ def insert_rows(a, first_id):
     columns = [values for _, values in TYPES[a.engine].values()]
     for n in range(max(map(len, columns)) + 1):
         values = ", ".join(str(values[n]) if n < len(values) else "NULL" for values in columns)
-        a.sql(
-            "SET sql_mode = STRICT_ALL_TABLES",
-            f"INSERT INTO t VALUES ({first_id + n}, {values})",
-        )
+        a.sql("SET sql_mode = STRICT_ALL_TABLES", f"INSERT INTO t VALUES ({first_id + n}, {values})")
 
 
 def assert_arrived(a, same_engine, file):
@@ -258,10 +205,7 @@ def test_a_double_with_a_scale_is_a_key_and_a_version(scene, engine):
     b, back = scene.database("sqlite"), scene.database(engine, table)
     flags = ["--create", "--version-column", "t=v", "--overlap", "0s"]
     scene.run("sync", a, b, *flags)
-    a.sql(
-        "INSERT INTO t VALUES (-0.001, 2.235, 2)",
-        "UPDATE t SET n = 3, v = 3.235 WHERE n = 1",
-    )
+    a.sql("INSERT INTO t VALUES (-0.001, 2.235, 2)", "UPDATE t SET n = 3, v = 3.235 WHERE n = 1")
     scene.run("sync", a, b, *flags)
     assert b.rows("t") == [(-0.1, 3.235, 3), (-0.001, 2.235, 2)]
     scene.run("sync", b, back)

@@ -30,10 +30,7 @@ CONVERTED = {
     "date": (["2024-02-29", "0044-03-15 BC"], str),
     "time": (["23:59:59.12", "24:00"], with_six_digits),
     "timestamp": (["2024-02-03 12:00:00.5", "infinity"], with_six_digits),
-    "timestamptz": (
-        ["2024-02-03 12:00:00.5+05:30"],
-        lambda text: with_six_digits(text.removesuffix("+00")),
-    ),
+    "timestamptz": (["2024-02-03 12:00:00.5+05:30"], lambda text: with_six_digits(text.removesuffix("+00"))),
     "json": (['{"b": 1,  "a": 1.50}'], str),
     "jsonb": (['{"b": 1, "a": 1.50}'], lambda text: text.replace(" ", "")),
 }
@@ -50,11 +47,7 @@ PRINTED = {
     "cidr": ["192.0.2.7", "10/8", "2001:db8::/32"],
     "macaddr": ["08-00-2B-01-02-03"],
     "macaddr8": ["08-00-2B-01-02-03"],
-    "xml": [
-        '<?xml version="1.0"?>\n<a>é</a>',
-        "text <b/> and more",
-        '<?xml version="1.0" standalone="yes"?><a/>',
-    ],
+    "xml": ['<?xml version="1.0"?>\n<a>é</a>', "text <b/> and more", '<?xml version="1.0" standalone="yes"?><a/>'],
     "char": ["a", "", r"\303"],
     "name": ["It's ", ""],
     "bit": ["101"],
@@ -99,13 +92,7 @@ PRINTED = {
     **{f"{kind}multirange": [f"{{{text}}}", "{}"] for kind, text in RANGES.items()},
 }
 # No statement can write a value of these.
-INTERNAL = {
-    "gtsvector",
-    "pg_node_tree",
-    "pg_ndistinct",
-    "pg_dependencies",
-    "pg_mcv_list",
-}
+INTERNAL = {"gtsvector", "pg_node_tree", "pg_ndistinct", "pg_dependencies", "pg_mcv_list"}
 INTERNAL |= {"pg_brin_bloom_summary", "pg_brin_minmax_multi_summary"}
 BUILT_IN = """SELECT typname FROM pg_type WHERE typnamespace = 'pg_catalog'::regnamespace
     AND typtype NOT IN ('c', 'p') AND oid NOT IN (SELECT typarray FROM pg_type)"""
@@ -118,11 +105,7 @@ USER_TYPES = """
     CREATE TYPE pair AS (address inet, n int);
     CREATE FUNCTION first(pair) RETURNS text LANGUAGE sql AS 'SELECT host($1.address)';
     CREATE CAST (pair AS text) WITH FUNCTION first"""
-PRINTED |= {
-    "addresses": ["[192.0.2.1,192.0.2.9)"],
-    "mood": ["sad", "ok"],
-    "pair": ["(,)", "(192.0.2.7,)"],
-}
+PRINTED |= {"addresses": ["[192.0.2.1,192.0.2.9)"], "mood": ["sad", "ok"], "pair": ["(,)", "(192.0.2.7,)"]}
 SAMPLES = {name: samples for name, (samples, _) in CONVERTED.items()} | PRINTED
 # What a table without a key gets from the log. Two servers exchange the other types in a form that the log lacks.
 LOGGED = "SELECT id, {} FROM plain".format(", ".join(f'"{name}"' for name in SAMPLES if name not in ("xml", "cidr")))
@@ -192,17 +175,7 @@ def changes(keys):
 
 def printed(database, tables):
     """Maps (table, id, column) to psql's text, under the server's default settings."""
-    command = [
-        database.server.program.with_name("psql"),
-        "-XqA",
-        "-F",
-        "\1",
-        "-R",
-        "\2",
-        "-P",
-        "null=\3",
-        database.url,
-    ]
+    command = [database.server.program.with_name("psql"), "-XqA", "-F", "\1", "-R", "\2", "-P", "null=\3", database.url]
     script = "".join(f"TABLE {table};\n\\echo '\\004'\n" for table in tables)
     environment = {"PGCLIENTENCODING": "UTF8", "PATH": os.environ["PATH"]}
     output = subprocess.run(command, input=script.encode(), env=environment, capture_output=True, check=True).stdout
@@ -269,10 +242,7 @@ def test_every_type_arrives_as_psql_prints_it(scene, mode, target):
 
 
 def test_a_logged_row_keeps_what_a_key_ignores(scene):
-    a = scene.database(
-        "postgres",
-        "CREATE TABLE t (c char(3), d numeric, e numeric(5, 2), f float4, g float8)",
-    )
+    a = scene.database("postgres", "CREATE TABLE t (c char(3), d numeric, e numeric(5, 2), f float4, g float8)")
     b = scene.database("postgres")
     sync = scene.step(a, b, "--create", check=False).settle()
     a.sql("INSERT INTO t VALUES ('a', 1.50, 10, '-0', '-0'), ('', 'NaN', 0, 'NaN', '-Infinity')")
