@@ -6,7 +6,7 @@
 //! Left out, and read in full: alterations, the first object, Syncline's own tables, and schemas with virtual tables.
 
 use syncline_base::change::layout::is_system_table;
-use syncline_base::change::{Object, SchemaStep};
+use syncline_base::change::{Object, SchemaStep, ValueRef};
 use syncline_base::error::Result;
 
 use super::apply_schema::is_dropped_with;
@@ -47,6 +47,21 @@ impl Schema {
             self.add(db, entry)?;
         }
         Ok(is_single.then_some(object))
+    }
+
+    /// A client's DROP TABLE of `name` must just have run. Returns its object, or None if this schema is unchanged and
+    /// must be loaded.
+    pub fn follow_drop(&mut self, db: Db, name: &str) -> Result<Option<Object>> {
+        let mut tables = self.entries.iter().map(|entry| &entry.object).filter(|it| has_rows(it));
+        let Some(table) = tables.find(|it| it.name.eq_ignore_ascii_case(name)).cloned() else {
+            return Ok(None);
+        };
+        // The statement may have meant a TEMP table of that name.
+        let sql = "SELECT 1 FROM main.sqlite_schema WHERE name = ?1 AND type = 'table'";
+        if db.query_i64(sql, &[ValueRef::Text(&table.name)])?.is_some() {
+            return Ok(None);
+        }
+        Ok(self.follow(db, &SchemaStep::Drop(table))?.cloned())
     }
 
     /// The last entry of the catalogue, if this schema lacks that entry and ends with the one before it.
@@ -130,6 +145,20 @@ mod tests {
             let [followed, loaded] = [&followed, &loaded]
                 .map(|it| (&it.entries, &it.shapes, it.stores_like, it.needs_rowids));
             assert_eq!(followed, loaded, "{sql}");
+        }
+    }
+
+    #[test]
+    fn a_drop_of_a_temporary_table_leaves_its_namesake() {
+        let connection = rusqlite::Connection::open_in_memory().unwrap();
+        let db = Db::of(&connection);
+        db.execute_batch("CREATE TABLE t (a); CREATE INDEX i ON t (a); CREATE TEMP TABLE t (b)")
+            .unwrap();
+        let mut schema = Schema::load(db).unwrap();
+        for left in [2, 0] {
+            db.execute_batch("DROP TABLE T").unwrap();
+            assert_eq!(schema.follow_drop(db, "T").unwrap().is_some(), left == 0);
+            assert_eq!(schema.entries.len(), left);
         }
     }
 }

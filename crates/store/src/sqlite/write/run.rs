@@ -19,6 +19,7 @@ use crate::sqlite::client::like::stored_like;
 use crate::sqlite::client::statement::{Statement, StatementResult};
 use crate::sqlite::recount::stored_row;
 use crate::sqlite::schema::keys::{key_indexes, key_of};
+use crate::sqlite::text::dropped_table;
 
 /// Finding out what a failed statement has kept takes several times the memory of its changes. Beyond this, its
 /// transaction is rolled back instead.
@@ -181,6 +182,10 @@ impl SqliteStore {
                 }
                 if facts.creates && !facts.alters && !facts.drops {
                     self.capture_create(deadline).map_err(StatementFailure::Unit)?;
+                } else if let Some(table) =
+                    facts.drops.then(|| dropped_table(&statement.sql)).flatten()
+                {
+                    self.capture_drop(&table, deadline).map_err(StatementFailure::Unit)?;
                 } else if facts.is_schema() {
                     self.capture_schema(facts.alters, deadline).map_err(StatementFailure::Unit)?;
                 }

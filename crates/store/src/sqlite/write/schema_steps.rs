@@ -45,7 +45,21 @@ impl SqliteStore {
         };
         self.begin_steps();
         self.object_created(&object);
-        let steps = [SchemaStep::Create(object)];
+        self.capture_followed(SchemaStep::Create(object), deadline)
+    }
+
+    /// The same for a DROP TABLE of `name`.
+    pub(super) fn capture_drop(&mut self, name: &str, deadline: Option<Instant>) -> Result<()> {
+        let Some(table) = self.schema.follow_drop(self.db, name)? else {
+            return self.capture_schema(false, deadline);
+        };
+        self.begin_steps();
+        self.objects_changed(std::slice::from_ref(&table));
+        self.capture_followed(SchemaStep::Drop(table), deadline)
+    }
+
+    fn capture_followed(&mut self, step: SchemaStep, deadline: Option<Instant>) -> Result<()> {
+        let steps = [step];
         // Only an alteration needs the former schema.
         self.check_steps(&steps, &self.schema, &self.schema, deadline)?;
         self.record_steps(&steps, &Schema::default())
