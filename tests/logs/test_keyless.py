@@ -89,3 +89,4 @@ def test_with_a_state_file_an_insert_that_another_sync_has_copied_arrives_once(s
     a.sql(insert(1))
     sync.copy.sql(insert(1))
     assert compared(sync) == {"t"}
+    assert "so each change compares the whole table" in sync.read("stderr")

@@ -23,6 +23,7 @@ use crate::guard::{deletes, source_check};
 use crate::job::TableJob;
 use crate::job::context::WriteContext;
 use crate::job::deferred::write_order;
+use crate::options::SyncOptions;
 use crate::pair::{NotCompared, Pair, Pairs};
 use crate::schema::prepare::prepare;
 use crate::schema::{bare, indexes};
@@ -64,8 +65,18 @@ pub(super) fn is_read_whole(pair: &Pair) -> bool {
     pair.plan_a().is_multiset() || may_reset_columns(pair)
 }
 
-pub(super) fn followed(pair: &Pair) -> Followed {
-    Followed { table: pair.a.clone(), plan: pair.plan_a().clone() }
+pub(super) fn followed(pairs: &[Pair], options: &SyncOptions) -> Vec<Followed> {
+    let followed = |pair: &Pair| Followed {
+        table: pair.a.clone(),
+        plan: pair.plan_a().clone(),
+        takes_logged_rows: takes_logged_rows(pair, options),
+    };
+    pairs.iter().map(followed).collect()
+}
+
+/// The log does not evaluate a condition. A state file would not show a late commit in B, or another sync's.
+pub(super) fn takes_logged_rows(pair: &Pair, options: &SyncOptions) -> bool {
+    pair.plan_a().is_multiset() && pair.plan_a().filter.is_none() && options.state_file.is_none()
 }
 
 pub(super) struct Describer<'d, 'w> {
@@ -157,7 +168,7 @@ impl Describer<'_, '_> {
 
     /// Pauses the tables that the watch cannot follow. Returns whether there were any.
     fn pause_unfollowable(&mut self, pairs: &[Pair], pauses: &mut Pauses) -> Result<bool> {
-        let problems = self.watch.table_problems(&Vec::from_iter(pairs.iter().map(followed)))?;
+        let problems = self.watch.table_problems(&followed(pairs, self.writing.options))?;
         for (table, problem) in &problems {
             let cause = Error::invalid(codes::LOG_UNAVAILABLE, problem)
                 .hint("the table resumes when you have made this change in A");
@@ -308,7 +319,7 @@ impl Describer<'_, '_> {
             &mut Sides { a: self.watch.source(), b: &mut *self.b },
             cascades,
         )?;
-        let mut tables: Vec<Followed> = pairs.iter().map(followed).collect();
+        let mut tables = followed(pairs, self.writing.options);
         tables.extend_from_slice(relations.watched());
         for warning in self.watch.follow(&tables)?.iter().chain(relations.warnings()) {
             (self.writing.events)(Event::Note(warning));

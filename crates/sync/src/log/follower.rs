@@ -690,7 +690,7 @@ impl Follower {
         if !test_hooks::is_stepped() {
             return Ok(());
         }
-        let followed: Vec<_> = self.tables.pairs.iter().map(super::describe::followed).collect();
+        let followed = super::describe::followed(&self.tables.pairs, &self.options);
         super::audit::snapshot(self.watch.source(), followed.iter())
     }
 

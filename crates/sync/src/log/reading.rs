@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use syncline_base::error::Result;
 
 use super::ahead::ReadAhead;
-use super::describe::{FollowedTables, Requests, is_read_whole};
+use super::describe::{FollowedTables, Requests, is_read_whole, takes_logged_rows};
 use super::fetched::Fetched;
 use super::related::{Reading, Relations};
 use super::slices::Slicer;
@@ -137,12 +137,11 @@ impl<'t> RoundReader<'_, 't> {
     }
 
     /// Whether a table without a key needs only its inserted rows: B has exactly the last confirmed snapshot, and
-    /// nothing else in this round reads the table. A state file would not show a late commit, or another sync's.
+    /// nothing else in this round reads the table.
     fn may_append(&self, at: usize) -> bool {
         let state = &self.states[at];
-        self.tables.pairs[at].plan_a().is_multiset()
+        takes_logged_rows(&self.tables.pairs[at], self.options)
             && self.is_write_confirmed
-            && self.options.state_file.is_none()
             && state.comparison.is_none()
             && state.refusal.is_none()
             && !self.states.held.contains_key(&at)

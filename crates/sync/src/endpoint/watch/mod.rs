@@ -73,14 +73,9 @@ pub enum Cause {
 pub(crate) struct Followed {
     pub table: Table,
     pub plan: Plan,
-}
-
-impl Followed {
-    /// Whether the table has no key, and every row that is inserted into it belongs into B.
-    #[cfg(any(feature = "mysql", feature = "postgres"))]
-    pub fn takes_logged_rows(&self) -> bool {
-        self.plan.is_multiset() && self.plan.filter.is_none()
-    }
+    /// Whether the table has no key, and its inserted rows go from the log into B.
+    #[cfg_attr(not(any(feature = "mysql", feature = "postgres")), expect(dead_code))]
+    pub takes_logged_rows: bool,
 }
 
 /// The warning about a table whose keys are not in the log.

@@ -65,7 +65,7 @@ impl CascadeGraph {
         for table in tables.into_iter().filter(|table| !synced.contains_key(&*table.name)) {
             if cascades.iter().any(|it| it.key.parent == table.name) {
                 let plan = agree((a.engine(), &table), (a.engine(), &table), &Wishes::default())?.a;
-                graph.watched.push(Followed { table, plan });
+                graph.watched.push(Followed { table, plan, takes_logged_rows: false });
             }
         }
         let deleting = cascades.iter().filter(|it| it.on_delete == Some(DeleteAction::Delete));

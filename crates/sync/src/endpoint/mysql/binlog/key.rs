@@ -187,10 +187,10 @@ impl KeyLayout {
         may_hide_first_column: bool,
         charset_of: &mut dyn FnMut(&str) -> Result<Charset>,
     ) -> Result<Option<KeyLayout>> {
-        let Followed { table, plan } = followed;
+        let Followed { table, plan, takes_logged_rows } = followed;
         let is_old = |column: &Column| column.declared.contains(OLD_FORMAT);
         let is_keyless = plan.is_multiset();
-        if is_keyless && !followed.takes_logged_rows()
+        if is_keyless && !takes_logged_rows
             || table.columns.iter().any(|column| is_old(column) && column.declared.contains('('))
         {
             return Ok(None);

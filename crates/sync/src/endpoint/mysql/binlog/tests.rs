@@ -56,7 +56,8 @@ fn layout(declared: &str) -> KeyLayout {
         is_printed: false,
     }];
     let plan = Plan { columns, key: 1, ..Plan::without_table() };
-    KeyLayout::new(&Followed { table, plan }, false, &mut |_| Ok(Charset::Utf8)).unwrap().unwrap()
+    let followed = Followed { table, plan, takes_logged_rows: false };
+    KeyLayout::new(&followed, false, &mut |_| Ok(Charset::Utf8)).unwrap().unwrap()
 }
 
 fn event(kind: u8, parts: &[&[u8]]) -> Vec<u8> {

@@ -41,7 +41,7 @@ impl Coverage {
         publication: Option<&str>,
     ) -> Result<Coverage> {
         let mut coverage = Coverage::default();
-        for followed @ Followed { table, plan } in followed {
+        for Followed { table, plan, takes_logged_rows } in followed {
             let columns = source.relations.get(&table.name).and_then(|it| it.planned(plan).ok());
             let mut parts = Vec::new();
             if let (Some(columns), Some(found)) = (columns, catalog.get(&table.name)) {
@@ -56,7 +56,7 @@ impl Coverage {
                     let columns = columns.iter().map(|it| key_column(*it, server));
                     columns.collect::<Option<Vec<_>>>().unwrap_or_default()
                 };
-                let row = logged(if followed.takes_logged_rows() { &columns } else { &[] });
+                let row = logged(if *takes_logged_rows { &columns } else { &[] });
                 coverage.add_layouts(&table.name, &parts, &logged(&columns[..plan.key]), &row);
                 problems.extend(parts.iter().filter_map(storage_problem));
                 problems.extend(publication.and_then(|name| publication_problem(name, &parts)));
