@@ -250,6 +250,9 @@ static int synclineIndexControl(unixFile*, int, void*);
         " ){\n    sqlite3ErrorMsg(pParse, \"cannot create triggers on shadow tables\");",
         " && !db->init.busy",
     ),
+    // A read-only connection loads triggers too. It tells whether a statement writes, and would otherwise take
+    // DROP TRIGGER IF EXISTS for a read, and refuse a write to a view.
+    ("sqlite3BtreeIsReadonly(db->aDb[iDb].pBt)?\"WHERE type<>'trigger'\"", "0 && "),
     // Syncline's own statements name a row's key besides all its columns. CREATE TABLE AS keeps the limit of tables.
     (
         " ){\n      sqlite3ErrorMsg(pParse, \"too many columns in result set\");",

@@ -272,3 +272,21 @@ fn what_is_prepared_is_held_against_the_schema_of_now() {
         pair.close();
     }
 }
+
+/// A read connection decides whether a transaction's next statement writes. Without the triggers, it took a DROP TRIGGER IF
+/// EXISTS for a read, and refused a write to a view.
+#[test]
+fn a_transactions_first_write_sees_the_triggers() {
+    let pair = Pair::new(WorkingCopy::Disk);
+    let mut session = pair.writer.session();
+    let trigger = "CREATE TRIGGER g INSTEAD OF INSERT ON v BEGIN INSERT INTO e VALUES (new.n); END";
+    ok(&mut session, &["CREATE TABLE e (n)", "CREATE VIEW v AS SELECT n FROM e", trigger]);
+    for write in ["INSERT INTO v VALUES (1)", "DROP TRIGGER IF EXISTS g"] {
+        for sql in ["BEGIN", write, "COMMIT"] {
+            ok(&mut session, &[sql]);
+        }
+    }
+    assert_eq!(count(&mut session, "e"), 1);
+    assert_eq!(count(&mut session, "sqlite_schema WHERE type = 'trigger'"), 0);
+    pair.close();
+}
