@@ -106,6 +106,11 @@ impl Transactions {
         self.hold.as_ref().is_some_and(|hold| hold.lapses.is_none())
     }
 
+    /// Whether the holder is too large to be repeated cheaply, so that only the writer's thread runs its statements.
+    pub fn has_large_holder(&self) -> bool {
+        self.holder().is_some_and(|id| self.journal(id).is_none_or(is_heavy))
+    }
+
     pub fn resident(&self) -> Option<u64> {
         self.resident.as_ref().map(|(id, _)| *id)
     }

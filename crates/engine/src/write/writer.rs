@@ -177,10 +177,12 @@ impl Writer {
             .fold(deadline.expect("a holder expires"), Instant::min)
     }
 
-    /// A client that was answered from memory often writes again at once, and spinning for that costs less than sleeping
-    /// and waking. Between synced commits, spinning only delays the thread that sends the answer.
+    /// A client that was answered from memory, or is in a large transaction, often writes again at once. Spinning for that
+    /// costs less than sleeping and waking. Between synced commits, spinning only delays the thread that sends the answer.
     pub fn spins_until(&self) -> Instant {
-        if self.scheduler.leader.has_unflushed() { self.worked + SPIN } else { self.worked }
+        let Scheduler { leader, transactions, .. } = &self.scheduler;
+        let expects_more = leader.has_unflushed() || transactions.has_large_holder();
+        if expects_more { self.worked + SPIN } else { self.worked }
     }
 
     /// Works until it has to wait, a group has committed, or time limits should be looked at again.
