@@ -106,7 +106,7 @@ impl Transactions {
         self.hold.as_ref().is_some_and(|hold| hold.lapses.is_none())
     }
 
-    /// Whether the holder is too large to be repeated cheaply, so that only the writer's thread runs its statements.
+    /// Whether only the writer's thread runs the holder's statements: it is heavy, or has no journal, as after DDL.
     pub fn has_large_holder(&self) -> bool {
         self.holder().is_some_and(|id| self.journal(id).is_none_or(is_heavy))
     }
