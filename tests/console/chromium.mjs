@@ -14,6 +14,9 @@ const OPTIONS = [
   "--disable-default-apps", "--metrics-recording-only", "--hide-scrollbars", "--disable-dev-shm-usage",
 ];
 
+/** Milliseconds between the two clicks. A quick request has its answer by then. */
+const DOUBLE_CLICK = 120;
+
 export class Chromium {
   constructor(program, env = process.env) {
     this.profile = mkdtempSync(join(tmpdir(), "syncline-console-"));
@@ -79,6 +82,8 @@ export class Page {
 
   async begin() {
     for (const part of ["Page", "Runtime", "Log", "Network", "Audits"]) await this.send(`${part}.enable`);
+    // A time in the browser's own zone would differ from the node's.
+    await this.send("Emulation.setTimezoneOverride", { timezoneId: "Asia/Kolkata" });
   }
 
   /** An open page keeps asking its node, and draws the answer. */
@@ -135,7 +140,7 @@ export class Page {
   }
 
   /** Clicks where the element is, as a person would: what lies above it gets the click. */
-  async click(selector) {
+  async click(selector, times = 1) {
     const place = await this.until(`(() => {
       const element = document.querySelector(${JSON.stringify(selector)});
       if (!element || element.ariaDisabled === "true") return null;
@@ -143,7 +148,14 @@ export class Page {
       const { x, y, width, height } = element.getBoundingClientRect();
       return width && { x: x + width / 2, y: y + height / 2 };
     })()`);
-    for (const type of ["mousePressed", "mouseReleased"]) await this.send("Input.dispatchMouseEvent", { type, ...place, button: "left", clickCount: 1 });
+    for (let clickCount = 1; clickCount <= times; clickCount++) {
+      if (clickCount > 1) await sleep(DOUBLE_CLICK);
+      for (const type of ["mousePressed", "mouseReleased"]) await this.send("Input.dispatchMouseEvent", { type, ...place, button: "left", clickCount });
+    }
+  }
+
+  doubleClick(selector) {
+    return this.click(selector, 2);
   }
 
   /** Puts a text where the element has another. */

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { contrast, names, overflow } from "./looks.mjs";
+import { contrast, names, overflow, overprinted } from "./looks.mjs";
 
 export const PHONE = { width: 360, height: 740 };
 export const LAPTOP = { width: 1280, height: 800 };
@@ -40,6 +40,21 @@ const helpers = {
     return this.get(`Boolean(document.querySelector(${JSON.stringify(selector)})?.checkVisibility())`);
   },
 
+  /** Whether the element is in the window, and nothing covers or clips its middle. */
+  isOnScreen(selector) {
+    return this.get(`(() => {
+      const element = document.querySelector(${JSON.stringify(selector)});
+      const { x, y, width, height, bottom } = element.getClientRects()[0];
+      return y >= 0 && bottom <= innerHeight && element.contains(document.elementFromPoint(x + width / 2, y + height / 2));
+    })()`);
+  },
+
+  async reload() {
+    await this.get("window.isOld = true");
+    await this.send("Page.reload");
+    await this.until("!window.isOld");
+  },
+
   texts(selector) {
     return this.get(`[...document.querySelectorAll(${JSON.stringify(selector)})].map((element) => element.innerText)`);
   },
@@ -56,6 +71,14 @@ const helpers = {
     await this.click(`[data-view="${view}"]`);
   },
 
+  async signIn(token) {
+    await this.until(`document.querySelector("#login")?.open && document.querySelector("#token").value === ""`);
+    await this.fill("#token", token);
+    await this.get("window.isOld = true");
+    await this.press("Enter");
+    await this.until("!window.isOld");
+  },
+
   async confirm(button) {
     await this.click(button);
     await this.until(`document.querySelector("#ask").open`);
@@ -69,6 +92,7 @@ const helpers = {
       await this.get("new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)))");
       await this.shoot(join(this.pictures, `${name.replace("/", "-")}-${size.width}.png`));
       assert.deepEqual(await this.get(`(${overflow})()`), [], `${name} is wider than the page`);
+      assert.deepEqual(await this.get(`(${overprinted})()`), [], `${name} has labels on top of each other`);
       assert.deepEqual(await this.get(`(${contrast})()`), [], `${name} has too little contrast`);
     }
     assert.deepEqual(await this.get(`(${names})()`), [], `${name} has controls without a name`);

@@ -12,6 +12,13 @@ export function overflow() {
   return [...page, ...out.map((element) => element.id || element.className?.baseVal || element.className || element.tagName)];
 }
 
+/** The labels of charts that touch the next one. */
+export function overprinted() {
+  const labels = [...document.querySelectorAll("svg text")].filter((label) => label.checkVisibility());
+  const touch = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom - 2 && b.top < a.bottom - 2;
+  return labels.filter((label, i) => i > 0 && touch(labels[i - 1].getBoundingClientRect(), label.getBoundingClientRect())).map((label) => label.textContent);
+}
+
 /** Texts whose contrast with what is behind them is below 4.5. */
 export function contrast() {
   const canvas = new OffscreenCanvas(1, 1).getContext("2d", { willReadFrequently: true });

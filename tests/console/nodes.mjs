@@ -75,7 +75,7 @@ class Node {
     const config = ["-c", join(this.folder, "syncline.toml")];
     const command = this.application ? ["run", ...config, ...this.application] : ["serve", ...config];
     this.child = spawn(this.program, command, { cwd: this.folder, stdio: ["pipe", log, log] });
-    await until(`${this.name} serves`, async () => (await fetch(`${this.url}/health`)).ok && !("ready" in await json(`${this.url}/health`)));
+    await until(`${this.name} serves`, async () => !("ready" in await json(`${this.url}/health`)));
   }
 
   /** Lets it drain, or kills it. */
@@ -98,7 +98,7 @@ class Node {
   }
 
   async status() {
-    return (await json(`${this.admin}/v1/status`)).databases[0];
+    return (await json(`${this.admin}/v1/status`, null, this.token)).databases[0];
   }
 
   async conflicts() {
@@ -112,7 +112,7 @@ class Node {
   }
 
   post(path, body) {
-    return json(`${this.admin}/v1/databases/main/${path}`, body);
+    return json(`${this.admin}/v1/databases/main/${path}`, body, this.token);
   }
 }
 
@@ -137,8 +137,9 @@ async function publish(node) {
 }
 
 /** A cluster of a, b and c, each with these settings below its database. A node in `voters` has no database. */
-export async function startCluster(program, folder, { settings = "", voters = [], hasApplication = false } = {}) {
-  const nodes = await Promise.all(["a", "b", "c"].map((name) => new Node(program, folder, name, settings).prepare()));
+export async function startCluster(program, folder, { settings = "", voters = [], hasApplication = false, scopes } = {}) {
+  const { auth = "", ...access } = scopes ? createTokens(program, folder, scopes) : {};
+  const nodes = await Promise.all(["a", "b", "c"].map((name) => Object.assign(new Node(program, folder, name, settings + auth), access).prepare()));
   const cluster = `\n[cluster]\nlease = "5s"\nmembers = { ${nodes.map(({ name, url }) => `${name} = "${url}"`).join(", ")} }`;
   for (const node of nodes) {
     const file = join(node.folder, "syncline.toml");
@@ -153,13 +154,28 @@ export async function startCluster(program, folder, { settings = "", voters = []
 /** A node in no cluster. */
 export const startSingle = (program, folder, settings = "") => started(program, folder, "single", settings);
 
-/** A node that requires tokens. `scopes` has those of each token, by its name; clients use the token `admin`. */
-export async function startGuarded(program, folder, scopes) {
+/** `scopes` has those of each token, by its name. Clients and nodes use the token `admin`. */
+function createTokens(program, folder, scopes) {
   const file = join(folder, "tokens");
   const create = ([name, scope]) => [name, execFileSync(program, ["token", "create", name, "--scope", scope, "--file", file], { stdio: "pipe" }).toString().trim()];
   const tokens = Object.fromEntries(Object.entries(scopes).map(create));
-  const node = await started(program, folder, "guarded", `[databases.secret]\n[auth]\nmode = "tokens"\ntokens_file = ${JSON.stringify(file)}`);
-  return Object.assign(node, { tokens, token: tokens.admin });
+  return { tokens, token: tokens.admin, auth: `\n[auth]\nmode = "tokens"\ntokens_file = ${JSON.stringify(file)}\nnode_token = "${tokens.admin}"` };
+}
+
+/** A node that requires tokens. */
+export async function startGuarded(program, folder, scopes) {
+  const { auth, ...access } = createTokens(program, folder, scopes);
+  return Object.assign(await started(program, folder, "guarded", `[databases.secret]${auth}`), access);
+}
+
+/** Nodes that each follow the one before. The first follows `source`, or else leads. */
+export async function startChain(program, folder, names, source) {
+  const nodes = [];
+  for (const name of names) {
+    const before = nodes.at(-1) ?? source;
+    nodes.push(await started(program, folder, name, `preset = "leader"\n ${before ? `follow = ["${before.url}"]` : `role = "leader"`}`));
+  }
+  return nodes;
 }
 
 /** A mirror of the SQLite file `source`, and its follower. */
@@ -169,8 +185,8 @@ export async function startMirror(program, folder, source) {
 }
 
 /** Writers whose stream is on the node `queue`. */
-export function startWriters(program, folder, queue, names) {
-  return Promise.all(names.map((name) => started(program, folder, name, `preset = "writers"\n queue = "${queue.url}"\n merge = "versions"`)));
+export function startWriters(program, folder, queue, names, merge = `"versions"`) {
+  return Promise.all(names.map((name) => started(program, folder, name, `preset = "writers"\n queue = "${queue.url}"\n merge = ${merge}`)));
 }
 
 export function startFollowerOfWriter(program, folder, queue, writer) {

@@ -81,17 +81,17 @@ async function ofHeldWrites(test, queue, [east, west]) {
     const entries = (n) => page.until(`document.querySelectorAll("#held .entry-title").length === ${n}`);
     const marked = async (entry) => {
       await page.click(`${entry} button[aria-expanded]`);
-      return page.until(`[...document.querySelectorAll("${entry} mark")].map((it) => JSON.parse(it.innerText)).sort().join()`);
+      return page.until(`[...new Set([...document.querySelectorAll("${entry} .differs")].map((it) => JSON.parse(it.innerText)))].sort().join()`);
     };
     await page.sees("#held", "Lost a conflict with another writer: UNIQUE");
     await page.sees("#held-summary", "27 writes are held, in 2 groups");
     await entries(2);
-    assert.equal(await marked("#held > li:first-child"), "sam@example.com,sam@example.com");
+    assert.equal(await marked("#held > li:first-child"), "sam@example.com");
     for (const name of ["Sam East", EVIL]) await page.sees("#held .sides", name);
-    assert.equal(await marked("#held > li:last-child"), "Kim East,Kim West,k@example.com,k@example.com");
+    assert.equal(await marked("#held > li:last-child"), "Kim East,Kim West,k@example.com");
     await page.inspect("sides");
     for (const shown of [22, 27]) {
-      await page.click("#held .more");
+      await page.click("#held > li > .more");
       await entries(shown);
     }
 

@@ -1,10 +1,11 @@
-// The console of nodes that are in no cluster: a writer with a reader, a mirror, and a node that requires tokens.
+// The console of nodes that are in no cluster: a writer with a reader, a mirror, a chain, and a node that requires tokens.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { EVIL, LAPTOP } from "./harness.mjs";
-import { Pair, startGuarded, startMirror, traffic, until } from "./nodes.mjs";
+import { overprinted } from "./looks.mjs";
+import { Pair, startChain, startGuarded, startMirror, traffic, until } from "./nodes.mjs";
 
 async function atWork(test, { writer, reader }) {
   await test("a writer draws its reader, and shows the rates and latency of reads and writes", { node: writer }, async (page) => {
@@ -12,6 +13,7 @@ async function atWork(test, { writer, reader }) {
     await page.draws("writer:good", "backing database:good", "reader:good");
     await page.until(`document.querySelectorAll("#charts .line-0[d*=L]").length === 4`);
     await page.until(`[...document.querySelectorAll(".readout")].filter((it) => /median [\\d.]+ (µs|ms|s)/.test(it.innerText)).length === 2`);
+    await page.sees("#charts", "Reads at this node only");
     await page.go("nodes");
     await page.until(`document.querySelector("#nodes a")?.href.startsWith("${reader.admin}/")`);
     await page.go("data");
@@ -55,6 +57,9 @@ async function withDeaths(test, { writer, reader }) {
       await page.draws("writer:good", "backing database:good", "reader:good");
       await writer.start();
       await page.until(`document.querySelector("#away").hidden && document.querySelector("#main").dataset.old === "false"`);
+      await page.sees("#events", "It stopped or crashed after");
+      await page.until(`document.querySelector("#charts .line-0").getAttribute("d").split("M").length > 2`);
+      assert.doesNotMatch(await page.text("#events"), /paused/);
     }),
   ]);
 }
@@ -74,6 +79,7 @@ async function afterRestore(test, pair) {
   });
   await writer.post("resolve", { keep: "backing" });
   await until("the reader holds the write", async () => (await reader.status()).held > 0);
+  await test("a writer names the reader that holds a write", { node: writer }, (page) => page.sees("#findings", "1 undone write is held at reader"));
   await test("a finding leads to the held write, which is replayed by keyboard", { node: reader }, async (page) => {
     await page.sees("#events", "Undid commits");
     assert.doesNotMatch(await page.text("#findings"), /syncline held/);
@@ -123,6 +129,10 @@ export async function mirror({ program, folder, keep, test }) {
   await test("a mirror draws the application's file, and names what its copies lack", { node }, async (page) => {
     await page.draws("app.db:good", "mirror:good", "follower:good");
     await page.sees("#verdict-title", "Not everything is mirrored exactly");
+    await until("the page shows the application's writes", async () => {
+      write("INSERT INTO t VALUES (4)");
+      return /^[1-9]/.test(await page.text("#charts .chart:nth-child(3) .readout"));
+    });
     await page.click("#findings a");
     await page.sees("#inexact", EVIL);
     await page.tour("mirror");
@@ -137,10 +147,26 @@ export async function mirror({ program, folder, keep, test }) {
   });
 }
 
-async function signIn(page, token) {
-  await page.until(`document.querySelector("#login")?.open && document.querySelector("#token").value === ""`);
-  await page.fill("#token", token);
-  await page.press("Enter");
+export async function chain({ program, folder, keep, test }) {
+  const nodes = keep(await startChain(program, folder, ["a", "b", "c", "d"]));
+  const path = `[...document.querySelectorAll("#picture li:only-child > .box .box-name")].map((name) => name.innerText).join()`;
+  await Promise.all([nodes[0], nodes[2]].map((node) => test(`a chain of followers is drawn as one at ${node.name}`, { node }, async (page) => {
+    await page.until(`${path} === "a,b,c,d"`);
+    await page.inspect(`chain-${node.name}`);
+  })));
+  await test("time labels have room in a chart of any width and span", { node: nodes[0] }, async (page) => {
+    for (const width of [200, 250, 290, 330]) {
+      for (const minutes of [1, 2, 5, 10]) {
+        await page.get(`import("/console/chart.js").then(({ Chart, spanOf }) => {
+          const chart = new Chart({ title: "", series: [{ name: "", take: () => 1 }], format: String });
+          chart.figure.style.width = "${width}px";
+          document.body.append(chart.figure);
+          chart.draw([], 0, spanOf([{ at: -${minutes} * 60000 }], 0));
+        })`);
+      }
+    }
+    assert.deepEqual(await page.get(`(${overprinted})()`), []);
+  });
 }
 
 export async function tokens({ program, folder, keep, test }) {
@@ -152,7 +178,7 @@ export async function tokens({ program, folder, keep, test }) {
   const at = { node, refusals: true };
 
   await test("a token that may read sees one database, and no button that changes anything", at, async (page) => {
-    await signIn(page, node.tokens.reader);
+    await page.signIn(node.tokens.reader);
     await page.sees("#verdict-title", "All is well");
     page.complaints.length = 0;
     assert.deepEqual(await page.texts("#database option"), ["main"]);
@@ -171,16 +197,25 @@ export async function tokens({ program, folder, keep, test }) {
     }
     assert.deepEqual(page.complaints, [], "the page asks for nothing that the token may not have");
   });
+  await test("a link to a database that the token may not see is not good news", { ...at, hash: "#/overview?database=secret" }, async (page) => {
+    await page.signIn(node.tokens.reader);
+    await page.sees("#verdict-title", "Your token has no access to secret");
+    await page.inspect("forbidden");
+  });
   await test("a token that may not read sees no rows", { ...at, hash: "#/data?database=main&table=people" }, async (page) => {
-    await signIn(page, node.tokens.feed);
+    await page.signIn(node.tokens.feed);
     await page.sees("#unavailable", "scope read");
     assert.ok(!page.requests.some((url) => url.endsWith("/query")));
   });
   await test("an operator's token stays in the tab, ends a lock, and is forgotten", at, async (page) => {
     await page.until(`document.querySelector("#login").open`);
     assert.ok(!(await page.isVisible("#main")));
-    await signIn(page, "wrong");
-    await signIn(page, node.tokens.admin);
+    for (const wrong of ["wrong", `“${node.tokens.admin}”`]) {
+      await page.signIn(wrong);
+      await page.sees("#login-error", "The token is wrong");
+    }
+    await page.signIn(node.tokens.admin);
+    await page.sees("#caller", "Signed in as admin");
     await page.go("data/locks");
     assert.deepEqual(await page.get("[sessionStorage.length, localStorage.length]"), [1, 0]);
     await page.confirm("#locks button");
@@ -191,7 +226,7 @@ export async function tokens({ program, folder, keep, test }) {
     await page.until(`document.querySelector("#login")?.open && sessionStorage.length === 0`);
   });
   await test("the theme is switched by a button, and kept", at, async (page) => {
-    await signIn(page, node.tokens.reader);
+    await page.signIn(node.tokens.reader);
     await page.sees("#verdict-title", "All is well");
     await page.look({ ...LAPTOP, dark: true });
     const paper = () => page.get("getComputedStyle(document.body).backgroundColor");

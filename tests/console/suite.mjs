@@ -10,13 +10,14 @@ import { join } from "node:path";
 import { Chromium } from "./chromium.mjs";
 import * as clusters from "./clusters.mjs";
 import * as data from "./data.mjs";
+import * as decisions from "./decisions.mjs";
 import { Harness } from "./harness.mjs";
 import * as queues from "./queues.mjs";
 import * as singles from "./singles.mjs";
 
 const [program, chromium, pictures, wanted = ""] = process.argv.slice(2);
 /** The groups mostly wait for nodes to notice something, so the lanes run side by side. */
-const LANES = [{ ...singles, ...data }, { ...clusters, ...queues }];
+const LANES = [{ ...singles, ...data, ...decisions }, { ...clusters, ...queues }];
 
 mkdirSync(pictures, { recursive: true });
 const browser = new Chromium(chromium);

@@ -2,7 +2,7 @@
 //!
 //! | request | does |
 //! | --- | --- |
-//! | `GET /v1/databases?prefix=&after=&limit=&dropped=&sort=` | lists a page; `next` is the `after` of the following one |
+//! | `GET /v1/databases?prefix=&search=&after=&limit=&dropped=&sort=` | lists a page; `next` is the `after` of the following one |
 //! | `GET /v1/databases/{db}` | shows one |
 //! | `PUT /v1/databases/{db}` | creates it: `{"copies", "to", "from", "from_backup", "at"}`, all optional |
 //! | `DELETE /v1/databases/{db}` | drops it |
@@ -63,7 +63,10 @@ pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
     let sort = Sort::of(query(uri, "sort").as_deref(), &after)?;
     let (after, listed) = if sort.is_some() { ("", usize::MAX) } else { (&*after, limit + 1) };
     let is_dropped = flag(uri, "dropped")?;
-    let may_see = |name: &str| call.principal.on(name).has(Scopes::ALL);
+    let search = query(uri, "search").unwrap_or_default().to_ascii_lowercase();
+    let may_see = |name: &str| {
+        name.to_ascii_lowercase().contains(&search) && call.principal.on(name).has(Scopes::ALL)
+    };
 
     let doubt =
         node.placed.confirm_list(|name| name.starts_with(&*prefix) && may_see(name)).await.err();

@@ -311,8 +311,10 @@ async fn dispatch_cold(
         Route::Tables => admin::inspect::tables(node, database()?, &call).await,
         Route::SlowStatements => admin::inspect::statements(database()?).await,
         Route::RestorePoints => admin::inspect::restore_points(node, database()?).await,
+        Route::RestorePoint => admin::inspect::restore_point(node, database()?, &call).await,
+        Route::BackupActivity => admin::inspect::backup_activity(node, database()?).await,
         Route::VerifyBackup => admin::inspect::verify_backup(node, database()?).await,
-        Route::NodeShow => admin::nodes::describe(node).await,
+        Route::NodeShow => admin::nodes::describe(node, &call).await,
         Route::NodeList => admin::nodes::list(node, &call).await,
     }
 }

@@ -34,6 +34,7 @@
 //! | `shipper`, `maintenance` | stores new commits; takes snapshots, merges and expires |
 //! | `uplink` | stores a commit at once, because an answer waits for it |
 //! | `restore`, `verify`, `revert` | builds a moment; checks all of them; brings a running database back to one |
+//! | `activity` | what the commits have changed, for choosing a moment |
 //! | `scan` | finds damaged objects by their checksums |
 //! | `fleet` | the backups of several databases together |
 //! | `later` | the commits that such a restore undoes |
@@ -43,6 +44,7 @@
 //! A backup cannot know of commits after its last object. If that object is lost, the backup ends earlier, until the
 //! running shipper notices and stores those commits again.
 
+pub mod activity;
 mod archive;
 mod catalog;
 mod cipher;

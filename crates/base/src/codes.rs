@@ -273,7 +273,7 @@ codes! {
         "this node has no memory for another large request or answer now",
         "try again, or ask for less at once";
     CANDIDATE_BEHIND, area: Replication, retry: Yes,
-        "the copy to be promoted is far behind another one",
+        "the copy to be promoted is far behind another one, or must be repaired first",
         "wait until it has caught up";
     CAPTURE_UNKNOWN_TABLE, area: Sql, retry: No,
         "a row changed in a table that Syncline does not know",

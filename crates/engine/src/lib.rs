@@ -107,11 +107,13 @@ pub use database::verdict::{Finding, Grade, Verdict};
 pub use database::verify::VerifyMode;
 pub use database::{Database, Keep};
 pub use held::bulk::BulkReport;
+pub use held::commands::ReplayRequest;
 pub use held::list::ListedEntry;
+pub use held::overwritten::PreviewHash;
 pub use held::replay::SuppliedValues;
 pub use held::rows::HeldRow;
 pub use held::submission::{Operator, Submission};
-pub use inspect::peers::KnownPeer;
+pub use inspect::peers::{CopyFacts, KnownPeer};
 pub use inspect::status::{PreparedTransaction, Status};
 pub use leader::status::{FollowerStatus, ReplicationStatus};
 pub use local_only::stop::{finish_writes, publish_last_writes};
@@ -120,7 +122,7 @@ pub use mirror::status::{InexactObject, LargeValues, MirrorStatus};
 pub use options::{
     BackingPlace, BackupOptions, DatabaseOptions, FormatUpgrade, FullMode, Limits, MirrorOptions,
     OnRestore, OnTimeout, Replication, RestoreSource, Role, Ship, TransactionMode, WorkingCopy,
-    WritersOptions,
+    WritersOptions, leader_wait,
 };
 pub use read::handle::ReadHandle;
 pub use read::pool::READ_FILES;

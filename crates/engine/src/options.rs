@@ -243,6 +243,11 @@ pub struct Limits {
     pub queue: usize,
 }
 
+/// How long a request waits for a cluster to have a leader. That outlasts a failover whose first attempt fails.
+pub fn leader_wait(lease: Duration) -> Duration {
+    lease.saturating_mul(5)
+}
+
 const DEFAULT_CONTENDED_IDLE: Duration = Duration::from_secs(1);
 
 impl Limits {

@@ -155,6 +155,24 @@ fn through_changes_of_members() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_read_at_a_follower_outlasts_a_failover_that_takes_longer_than_the_busy_timeout() {
+    let settings = format!("{QUORUM}[limits]\nbusy_timeout = '2s'\n");
+    let mut voters = Voters::steady(&[&settings[..]; 3]).started().with_table();
+    let leader = voters.healthy();
+    voters.insert(leader, 1);
+    voters.kill(leader);
+    std::thread::scope(|scope| {
+        for follower in voters.all().filter(|i| *i != leader) {
+            let node = voters.group.nodes[follower].listen;
+            for turn in 0..3 {
+                scope.spawn(move || assert_eq!(read_last_row(node, turn), Some(1), "{turn}"));
+            }
+        }
+    });
+}
+
+#[test]
 fn a_node_without_followers_shows_an_unacknowledged_commit_only_on_request() {
     let voters = Voters::steady(&[QUORUM; 3]).with_faults().started().with_table();
     let leader = voters.healthy();

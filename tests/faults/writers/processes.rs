@@ -272,7 +272,10 @@ fn an_operator_decides_conflicts_and_removes_a_writer() {
     assert!(state().contains("\"confirmed\":false"));
     broker.restart();
     wait_equal(&[&a, &b, &c]);
-    assert!(state().contains("\"confirmed\":true") && status_text(&c).1.contains("1 in conflict"));
+    assert!(
+        state().contains("\"confirmed\":true")
+            && status_text(&c).1.contains("1 conflict to decide")
+    );
     let id =
         serde_json::from_str::<Json>(&exit_and_text(&["conflicts", "list", &admin, "--json"]).1)
             .unwrap()["id"]

@@ -262,3 +262,23 @@ fn a_damaged_leader_is_repaired_as_a_follower_of_an_idle_cluster() {
     voters.operate(leader, "verify URL --repair");
     voters.wait_rows(leader, &[1]);
 }
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_member_with_a_tools_row_in_its_copy_file_lets_another_be_elected() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("replica.db");
+    let with_file = format!("{QUORUM}copy_file = {file:?}\n");
+    let mut voters = Voters::configured(&[QUORUM, &with_file, QUORUM]).started().with_table();
+    voters.operate(0, "cluster set URL --prefer n0,n1,n2");
+    wait_until("n0 leads", || voters.healthy() == 0);
+    voters.insert(0, 1);
+    voters.all().for_each(|i| voters.wait_rows(i, &[1]));
+    // n1 is next in line. Alone, it can neither be elected nor repair its copy.
+    voters.kill(2);
+    voters.kill(0);
+    rusqlite::Connection::open(&file).unwrap().execute_batch("INSERT INTO t VALUES (99)").unwrap();
+    voters.start(2);
+    voters.group.write(2, "INSERT INTO t SELECT max(n) + 1 FROM t");
+    [2, 1].into_iter().for_each(|i| voters.wait_rows(i, &[1, 2]));
+}

@@ -41,9 +41,11 @@ fn pragma(reader: &Connection, name: &str) -> String {
     reader.query_row(&sql, [], |row| row.get(0)).unwrap()
 }
 
-/// Adds a row behind the node's back, which only a rebuild removes.
-fn damage(file: &Path) {
-    Connection::open(file).unwrap().execute_batch("INSERT INTO t VALUES (99, 0)").unwrap();
+/// Adds a row behind the node's back, which only a rebuild removes. The returned connection's lock delays that rebuild.
+fn damage(file: &Path) -> Connection {
+    let tool = Connection::open(file).unwrap();
+    tool.execute_batch("INSERT INTO t VALUES (99, 0); BEGIN IMMEDIATE").unwrap();
+    tool
 }
 
 fn rebuild(node: &Peer) {
@@ -67,10 +69,11 @@ fn assert_refused(node: &mut Peer) {
 fn an_open_connection_sees_the_rows_of_a_rebuild() {
     let site = Site::new();
     let (a, b, file) = pair(&site);
-    damage(&file);
+    let tool = damage(&file);
     let [idle, busy] = [reader(&file), reader(&file)];
     busy.execute_batch("BEGIN").unwrap();
     assert_eq!([ids(&idle), ids(&busy)], ["1,99", "1,99"]);
+    drop(tool);
 
     rebuild(&b);
     a.insert(2);
@@ -79,6 +82,26 @@ fn an_open_connection_sees_the_rows_of_a_rebuild() {
     busy.execute_batch("COMMIT").unwrap();
     assert_eq!(ids(&busy), "1,2");
     assert_eq!(copies_in_data_dir(&b), 0);
+}
+
+#[test]
+fn a_tools_write_is_removed_at_once_and_keeps_the_node_from_leading() {
+    let site = Site::new();
+    let (mut a, mut b, file) = pair(&site);
+    damage(&file);
+    wait_until("the running node has removed the row", || ids(&reader(&file)) == "1");
+    b.stop();
+    damage(&file);
+    b.restart();
+    wait_until("the restarted node has removed the row", || ids(&reader(&file)) == "1");
+
+    a.kill();
+    damage(&file);
+    assert_eq!(b.promote(false).unwrap_err(), "LOSS_POSSIBLE");
+    b.promote(true).unwrap();
+    assert_eq!(b.status()["state"], "source-damaged");
+    b.admin("verify", json!({"mode": "adopt"})).unwrap();
+    assert_eq!(b.ids(), [1, 99]);
 }
 
 /// A reader that may not write cannot create `-wal` and `-shm`, so they must outlast the node.
@@ -190,8 +213,9 @@ fn a_file_with_other_pages_and_another_encoding_is_rebuilt() {
     b.wait_counted(1);
 
     let open = reader(&file);
-    damage(&file);
+    let tool = damage(&file);
     assert_eq!(ids(&open), "1,99");
+    drop(tool);
     rebuild(&a);
     b.insert(2);
     equal(&[&a, &b]);
@@ -210,10 +234,11 @@ fn a_node_that_is_killed_while_it_overwrites_the_file_leaves_a_whole_copy() {
     let wal = site.path("replica.db-wal");
     let inode = fs::metadata(&file).unwrap().ino();
     for _ in 0..sized(2, 5, 30) {
-        damage(&file);
+        let tool = damage(&file);
         let open = reader(&file);
         assert_eq!(ids(&open), "1,99");
         let written = fs::metadata(&wal).unwrap().modified().unwrap();
+        drop(tool);
         let _asked = ask(b.admin, "POST", "/v1/databases/main/verify", r#"{"mode": "repair"}"#);
         wait_until("pages arrive", || fs::metadata(&wal).unwrap().modified().unwrap() > written);
         b.kill();

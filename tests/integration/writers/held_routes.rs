@@ -108,6 +108,51 @@ fn the_sql_of_an_entry_keeps_its_values_and_rules_and_fires_no_trigger_twice() {
     writers.wait_equal();
 }
 
+/// The rows that SQL reads after the replay are the oracle for its preview.
+#[test]
+fn a_preview_has_the_rows_that_the_replay_leaves() {
+    let writers = Writers::start();
+    let late = format!(
+        "BEGIN; {SECOND}; UPDATE customers SET stock = stock - 3, price = 9 WHERE id = 1;
+         UPDATE customers SET name = 'late', stock = stock - 1 WHERE id = 1;
+         UPDATE customers SET id = 7, name = 'moved' WHERE id = 4; DELETE FROM customers WHERE id = 2; COMMIT"
+    );
+    let early = "UPDATE customers SET stock = stock - 2, price = 5, note = 'early' WHERE id = 1";
+    writers.race(B, &[(A, FIRST), (A, early), (B, &late)]);
+    writers[A].sql("DELETE FROM customers WHERE id = 3");
+    writers.wait_merged();
+    let id = ids(&writers[A])[0];
+    let preview = || get(&writers[A], &format!("/{id}"));
+    let replay = |entry: &Json| {
+        post(&writers[A], &format!("/{id}/replay"), json!({"preview": entry["preview"]}))
+    };
+
+    let outdated = preview();
+    writers[A].sql("UPDATE customers SET note = 'to be deleted' WHERE id = 2");
+    assert_eq!(code(&replay(&outdated)), "REPLAY_CONFLICT");
+    assert_eq!(code(&replay(&json!({"preview": "mine"}))), "REQUEST_INVALID");
+    let entry = preview();
+    assert_eq!(code(&replay(&entry)), "ok");
+
+    let rows = entry["rows"].as_array().unwrap();
+    for row in rows {
+        let key = &row[if row["op"] == "delete" { "old" } else { "new" }]["id"]["value"];
+        let selected = format!("FROM customers WHERE id = {}", key.as_str().unwrap());
+        let mut equal = String::new();
+        for (column, cell) in row["result"].as_object().into_iter().flatten() {
+            equal += &format!(" AND {column} IS {}", cell["value"].to_string().replace('"', "'"));
+        }
+        let expected = if row.get("result").unwrap().is_null() { "0" } else { "1" };
+        assert_eq!(
+            writers.text(A, &format!("SELECT count(*) {selected}{equal}")),
+            expected,
+            "{row}"
+        );
+    }
+    assert_eq!((rows.len(), writers.text(A, STOCK).as_str()), (5, "4"));
+    writers.wait_equal();
+}
+
 #[test]
 fn a_script_for_another_row_or_a_missing_one_runs_only_after_an_edit() {
     let writers = Writers::start();

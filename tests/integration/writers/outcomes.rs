@@ -83,6 +83,20 @@ fn a_conflict_without_a_chosen_rule_is_listed_everywhere_and_is_no_finding() {
     assert!(writers[A].conflicts().unwrap().is_empty());
 }
 
+#[test]
+fn taking_a_writers_version_takes_its_whole_group_of_columns() {
+    let writers = Writers::start_with(|rules| rules.together.push("customers.name,note".into()));
+    let set = |it| format!("UPDATE customers SET name = '{it}', note = '{it}' WHERE id = 1");
+    writers.race(A, &[(A, &set("a")), (B, &set("b"))]);
+    writers.wait_equal();
+    let conflict = writers[C].conflicts().unwrap().pop().unwrap();
+    let loser = &conflict.versions[1].writer;
+    finish(writers[C].resolve_conflict(conflict.id, Resolution::Take(loser.clone()))).unwrap();
+    writers.wait_merged();
+    assert_eq!(writers.text(A, "SELECT name || note FROM customers WHERE id = 1"), loser.repeat(2));
+    assert!(writers[A].conflicts().unwrap().is_empty());
+}
+
 /// Resolving reported success without writing after a rename, and wrote into a new table of the old name.
 #[test]
 fn a_conflict_is_not_resolved_under_names_that_mean_something_else() {

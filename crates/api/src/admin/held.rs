@@ -25,7 +25,8 @@ use syncline_base::change::literal::{looks_computed, parse_literal};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_engine::{
-    BulkReport, Database, HeldRow, ListedEntry, Program, SuppliedValues, duration,
+    BulkReport, Database, HeldRow, ListedEntry, PreviewHash, Program, ReplayRequest,
+    SuppliedValues, duration,
 };
 use tokio::sync::watch;
 
@@ -102,22 +103,22 @@ fn put_fields(json: &mut JsonWriter, ListedEntry { held, writer, tables, .. }: &
 
 pub(crate) async fn show(node: &Node, database: &Database, item: &str) -> ApiResult {
     let id = id(item)?;
-    let hazards = database.preview_replay(id).await.hazards;
+    let replay = database.preview_replay(id).await;
     let mut json = JsonWriter::counted(&node.limits.buffers);
     on_database(database, move |database| {
         put_fields(json.raw("{"), &database.held_entry(id)?);
-        json.raw(r#","hazards":"#).put(&hazards).raw(r#","rows":["#);
-        database.each_held_row(id, |row| {
-            put_write(json.comma(), row);
+        json.raw(r#","hazards":"#).put(&replay.hazards).raw(r#","rows":["#);
+        let rows = database.each_held_row(id, |row| {
+            put_write(json.comma(), row, replay.result_of(row));
             json.cover()
         })?;
-        json.raw("]}");
+        json.raw(r#"],"preview":"#).put(&replay.hash(rows).to_text()).raw("}");
         Ok(reply::full(StatusCode::OK, "application/json", json.finish(false)?))
     })
     .await
 }
 
-fn put_write(json: &mut JsonWriter, row: &HeldRow<'_>) {
+fn put_write(json: &mut JsonWriter, row: &HeldRow<'_>, result: Option<Option<&[Value]>>) {
     let op = match (row.old, row.new) {
         (None, _) => "insert",
         (_, None) => "delete",
@@ -130,6 +131,9 @@ fn put_write(json: &mut JsonWriter, row: &HeldRow<'_>) {
     put_row(json.raw(r#","old":"#), &key, &row.header.columns, row.old);
     put_row(json.raw(r#","new":"#), &key, &row.header.columns, row.new);
     put_row(json.raw(r#","current":"#), &key, columns_now, row.current.as_deref());
+    if let Some(result) = result {
+        put_row(json.raw(r#","result":"#), &key, columns_now, result);
+    }
     json.raw(r#","clashes":["#);
     for clash in &row.clashes {
         json.comma().raw(r#"{"columns":"#).put(&clash.columns);
@@ -193,13 +197,19 @@ pub(crate) async fn replay(
     #[serde(default, deny_unknown_fields)]
     struct ReplayBody {
         force: bool,
+        preview: Option<String>,
         set: BTreeMap<String, Json>,
     }
     let id = id(item)?;
     let operator = HttpOperator::of(node, &call);
-    let ReplayBody { force, set } = read_added_options(node, call).await?;
-    let (position, warnings) =
-        database.replay_entry(id, supplied_values(set)?, force, &operator).await?;
+    let ReplayBody { force, preview, set } = read_added_options(node, call).await?;
+    let unknown = || {
+        Error::invalid(codes::REQUEST_INVALID, "`preview` is not one that this node has given")
+            .hint("send the `preview` of GET …/held/ID unchanged")
+    };
+    let preview = preview.map(|text| PreviewHash::parse(&text).ok_or_else(unknown)).transpose()?;
+    let request = ReplayRequest { values: supplied_values(set)?, is_forced: force, preview };
+    let (position, warnings) = database.replay_entry(id, request, &operator).await?;
     note_fewer_held(node, database);
     let body = json!({"position": position.to_string(), "warnings": warnings});
     Ok(reply::json(StatusCode::OK, &body))

@@ -1,7 +1,7 @@
 //! Carries the decision about an undone commit from the node that holds it to the writer: `POST …/replay`.
 //!
 //! The body is an encoded submission. The query has its recheck: `after=VERSION.TAG`,
-//! `force=true`, and in a bulk replay `all=true`.
+//! `force=true`, `preview=NUMBER`, and in a bulk replay `all=true`.
 
 use std::sync::Arc;
 
@@ -101,10 +101,11 @@ fn committed_position(writer: &str, response: &NodeResponse) -> Result<Position>
     })
 }
 
-fn recheck_query(Recheck { after, consent }: Recheck) -> String {
+fn recheck_query(Recheck { after, consent, preview }: Recheck) -> String {
     let mut parameters = Vec::new();
     parameters.extend(after.map(|(version, tag)| format!("after={}.{}", version.0, tag.0)));
     parameters.extend(consent.is_forced.then(|| "force=true".into()));
+    parameters.extend(preview.map(|preview| format!("preview={preview}")));
     parameters.extend((!consent.is_single).then(|| "all=true".into()));
     if parameters.is_empty() { String::new() } else { format!("?{}", parameters.join("&")) }
 }
@@ -112,10 +113,12 @@ fn recheck_query(Recheck { after, consent }: Recheck) -> String {
 fn parse_recheck(uri: &Uri) -> Option<Recheck> {
     let is_set = |name| query(uri, name).map_or(Some(false), |value| value.parse().ok());
     let consent = Consent { is_single: !is_set("all")?, is_forced: is_set("force")? };
-    let Some(after) = query(uri, "after") else { return Some(Recheck { after: None, consent }) };
+    let preview = query(uri, "preview").map(|it| it.parse()).transpose().ok()?;
+    let recheck = Recheck { after: None, consent, preview };
+    let Some(after) = query(uri, "after") else { return Some(recheck) };
     let (version, tag) = after.split_once('.')?;
     let after = Some((Version(version.parse().ok()?), Tag(tag.parse().ok()?)));
-    Some(Recheck { after, consent })
+    Some(Recheck { after, ..recheck })
 }
 
 /// The writer's side.
@@ -128,7 +131,7 @@ pub(crate) async fn accept(node: &Arc<Node>, database: &Database, call: ApiReque
     let recheck = parse_recheck(&call.head.uri).ok_or_else(|| {
         Error::invalid(
             codes::QUERY_INVALID,
-            "`after`, `all` or `force` has a value that no node sends",
+            "`after`, `all`, `force` or `preview` has a value that no node sends",
         )
         .hint("use `syncline held replay`, which sends what is held")
     })?;

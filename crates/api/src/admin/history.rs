@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use hyper::{StatusCode, Uri};
 use serde_json::{Value, json};
+use syncline_base::change::{Clock, SystemClock, Timestamp};
 use syncline_base::codes;
 use syncline_base::error::Error;
 use syncline_engine::{Database, MetricsSnapshot, Times};
@@ -33,7 +34,7 @@ const KEPT: usize = 600;
 const KEPT_OF_ALL: usize = 100 * KEPT;
 
 /// What [`Sample::row`] gives, in order.
-const COLUMNS: [&str; 20] = [
+const COLUMNS: [&str; 21] = [
     "at",
     "state",
     "version",
@@ -54,6 +55,7 @@ const COLUMNS: [&str; 20] = [
     "reads",
     "read_p50_us",
     "read_p99_us",
+    "span_ms",
 ];
 
 /// One second.
@@ -61,6 +63,8 @@ const COLUMNS: [&str; 20] = [
 struct Sample {
     /// Its end, in milliseconds since 1970.
     at: u64,
+    /// Much more than a second if the process was paused.
+    span_ms: u64,
     state: &'static str,
     grade: &'static str,
     version: u64,
@@ -90,6 +94,7 @@ impl Sample {
         let healed = |rung: usize| later.healed[rung].saturating_sub(earlier.healed[rung]);
         Sample {
             at: later.at.0 / 1000,
+            span_ms: later.at.since(earlier.at).as_millis() as u64,
             state: later.state.as_str(),
             grade: later.grade.as_str(),
             version: later.version.0,
@@ -131,6 +136,7 @@ impl Sample {
             self.reads,
             self.reads_took[0],
             self.reads_took[1],
+            self.span_ms,
         ])
     }
 }
@@ -159,7 +165,10 @@ impl Ring {
 }
 
 /// The samples of a node's databases, by key. A placed one has some from the first request for them until it closes.
-pub(crate) struct Histories(Mutex<HashMap<String, Ring>>);
+pub(crate) struct Histories {
+    rings: Mutex<HashMap<String, Ring>>,
+    started: Timestamp,
+}
 
 fn kept_of_each(databases: usize) -> usize {
     (KEPT_OF_ALL / databases.max(1)).clamp(1, KEPT)
@@ -167,13 +176,12 @@ fn kept_of_each(databases: usize) -> usize {
 
 impl Histories {
     pub fn of(databases: &HashMap<String, Database>) -> Histories {
-        Histories(Mutex::new(
-            databases.keys().map(|name| (name.clone(), Ring::default())).collect(),
-        ))
+        let rings = databases.keys().map(|name| (name.clone(), Ring::default())).collect();
+        Histories { rings: Mutex::new(rings), started: SystemClock.now() }
     }
 
     fn rings(&self) -> MutexGuard<'_, HashMap<String, Ring>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn sample(
@@ -212,6 +220,7 @@ impl Histories {
         let mut rings = self.rings();
         let rows = rings.entry(database.options().key()).or_default().after(after);
         let history = json!({
+            "started": self.started.0 / 1000,
             "every_ms": EVERY.as_millis() as u64,
             "kept": kept_of_each(rings.len()),
             "columns": COLUMNS,
@@ -224,7 +233,7 @@ impl Histories {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use syncline_base::change::{Epoch, Timestamp, Version};
+    use syncline_base::change::{Epoch, Version};
     use syncline_engine::State;
 
     fn snapshot(second: u64, healed: [u64; 4]) -> MetricsSnapshot {
@@ -252,7 +261,7 @@ mod tests {
         assert!(ring.samples.is_empty(), "nothing is known of the time before the first look");
         ring.take(KEPT, snapshot(2, [9, 1, 0, 0]));
         let expected = json!([
-            2000, "ok", 20, 3, 2, 40, 0, 5, null, null, 2, 1, 0, 0, 0, "ok", 4, 0, null, null
+            2000, "ok", 20, 3, 2, 40, 0, 5, null, null, 2, 1, 0, 0, 0, "ok", 4, 0, null, null, 1000
         ]);
         assert_eq!(ring.after(0), [expected]);
         assert_eq!(ring.samples[0].row().as_array().unwrap().len(), COLUMNS.len());

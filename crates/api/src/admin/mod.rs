@@ -86,6 +86,7 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
             "node": node.name(),
             "now": SystemClock.now().to_string(),
             "caller": {
+                "name": principal.token().map(|_| principal.name()),
                 "everywhere": principal.everywhere().names(),
                 "databases": scopes,
                 "administers_any": principal.anywhere().has(Scopes::ADMIN),

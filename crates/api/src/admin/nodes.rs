@@ -16,7 +16,7 @@ use syncline_base::change::Timestamp;
 use syncline_base::error::Result;
 use syncline_base::net::http::Target;
 use syncline_base::net::http_client::{self, Timeout};
-use syncline_engine::KnownPeer;
+use syncline_engine::{CopyFacts, Database, KnownPeer};
 use syncline_store::disk::capacity;
 
 use crate::http::handler::{ApiRequest, blocking};
@@ -46,6 +46,8 @@ struct NodeFacts {
     console: Option<String>,
     /// The console listens on loopback, although the node has another address.
     console_is_local: bool,
+    /// Of the database that the request names.
+    copy: CopyFacts,
 }
 
 fn timestamp(time: SystemTime) -> String {
@@ -63,8 +65,13 @@ fn console_of(advertise: &str, admin: SocketAddr, has_tls: bool) -> Option<(Stri
     Some((target.origin(), is_local))
 }
 
-async fn own_facts(node: &Arc<Node>) -> Result<NodeFacts> {
-    let node = node.clone();
+/// The configured database that the request names. The copies of a placed one are on the cluster's nodes.
+fn named_database<'a>(node: &'a Node, call: &ApiRequest) -> Option<&'a Database> {
+    node.databases.configured().get(&*query(&call.head.uri, "database")?)
+}
+
+async fn own_facts(node: &Arc<Node>, database: Option<&Database>) -> Result<NodeFacts> {
+    let (node, copy) = (node.clone(), database.map(Database::copy_facts).unwrap_or_default());
     blocking(move || {
         let disk = node.data_dir.as_deref().and_then(|folder| capacity(folder).ok());
         let admin = node.addresses.iter().find(|(listener, _)| *listener == Listener::Operators);
@@ -82,25 +89,30 @@ async fn own_facts(node: &Arc<Node>) -> Result<NodeFacts> {
             certificate_expires: expiry.map(timestamp),
             console_is_local: console.as_ref().is_some_and(|(_, is_local)| *is_local),
             console: console.map(|(url, _)| url),
+            copy,
         })
     })
     .await
 }
 
-/// `GET /v1/node`.
-pub(crate) async fn describe(node: &Arc<Node>) -> ApiResult {
-    Ok(reply::json(StatusCode::OK, &json!(own_facts(node).await?)))
+/// `GET /v1/node?database=NAME`.
+pub(crate) async fn describe(node: &Arc<Node>, call: &ApiRequest) -> ApiResult {
+    Ok(reply::json(StatusCode::OK, &json!(own_facts(node, named_database(node, call)).await?)))
 }
 
 /// The error says, for an operator, why the facts are unknown.
-async fn facts_of(node: &Node, peer: &KnownPeer) -> Result<NodeFacts, &'static str> {
+async fn facts_of(
+    node: &Node,
+    peer: &KnownPeer,
+    database: &str,
+) -> Result<NodeFacts, &'static str> {
     const SILENT: &str = "it does not answer at its address";
     if !peer.may_dial {
         return Err(
             "only the queue names its address; to ask it from here, add it to trusted_nodes",
         );
     }
-    let url = format!("{}/v1/node", peer.address.trim_end_matches('/'));
+    let url = format!("{}/v1/node?database={database}", peer.address.trim_end_matches('/'));
     let request = http_client::request(Method::GET, &url, node.peers.token(), Bytes::new());
     let sent =
         node.forwarder.client.send(request.map_err(|_| SILENT)?, Timeout::Total(PEER_TIMEOUT));
@@ -122,11 +134,8 @@ pub(crate) async fn list(node: &Arc<Node>, call: &ApiRequest) -> ApiResult {
     for contact in node.cluster.iter().flat_map(|cluster| cluster.nodes()) {
         known.push(KnownPeer { name: Some(contact.name), address: contact.url, may_dial: true });
     }
-    let database = query(&call.head.uri, "database");
-    // The copies of a placed database are on the cluster's nodes.
-    if let Some(database) = database.and_then(|name| node.databases.configured().get(&*name)) {
-        known.extend(database.known_peers());
-    }
+    let database = named_database(node, call);
+    known.extend(database.into_iter().flat_map(Database::known_peers));
     let mut peers: Vec<KnownPeer> = Vec::new();
     for peer in known {
         let is_same = |other: &KnownPeer| {
@@ -139,12 +148,12 @@ pub(crate) async fn list(node: &Arc<Node>, call: &ApiRequest) -> ApiResult {
     }
 
     let entry = async |peer: &KnownPeer| -> Json {
-        match facts_of(node, peer).await {
+        match facts_of(node, peer, database.map_or("", |it| &it.options().name)).await {
             Ok(facts) => json!({"name": peer.name, "address": peer.address, "facts": facts}),
             Err(why) => json!({"name": peer.name, "address": peer.address, "unknown": why}),
         }
     };
-    let own = own_facts(node).await?;
+    let own = own_facts(node, database).await?;
     let mut nodes = vec![json!({"name": own.name, "address": own.address, "facts": own})];
     nodes.extend(join_all(peers.iter().map(entry)).await);
     Ok(reply::json(StatusCode::OK, &json!({"nodes": nodes})))

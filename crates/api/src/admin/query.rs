@@ -2,7 +2,7 @@
 //!
 //! It runs in a READONLY transaction, on a connection that cannot write, under the same authorizer and limits as any
 //! client, so no SQL can change anything. The response has a limited number of rows and says whether there are more.
-//! Long values are truncated.
+//! A long value is truncated and has a hash, by which a second request gets it whole.
 //!
 //! # What is left out
 //!
@@ -23,6 +23,7 @@ use syncline_engine::{
     Database, Outcome, Program, ReadOptions, RequestOptions, ResultColumn, Rights, Row, Session,
     Sink, Statement, Step, StepOutcome,
 };
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::read_options;
 use crate::feed::put_value;
@@ -36,6 +37,8 @@ const MAX_ROWS: usize = 1000;
 /// Bytes of a response's rows.
 const MAX_BYTES: usize = 1 << 20;
 const MAX_VALUE_BYTES: usize = 4 << 10;
+/// Bytes of the one value that is asked for whole.
+const MAX_WHOLE_BYTES: usize = 16 << 20;
 /// How long a member of a cluster may take to confirm that its copy is current.
 const LATEST_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -45,15 +48,18 @@ struct QueryBody {
     #[serde(default)]
     sql: String,
     rows: Option<usize>,
+    /// The `hash` of a truncated value.
+    whole: Option<String>,
 }
 
 pub(crate) async fn query(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
-    let QueryBody { sql, rows } = read_options(node, call).await?;
+    let QueryBody { sql, rows, whole } = read_options(node, call).await?;
     let began = Instant::now();
-    let found =
-        Arc::new(Mutex::new(QueryResult::up_to(rows.unwrap_or(DEFAULT_ROWS).min(MAX_ROWS))));
+    let most = rows.unwrap_or(DEFAULT_ROWS).min(MAX_ROWS);
+    let found = Arc::new(Mutex::new(QueryResult { most, wanted: whole, ..QueryResult::default() }));
     let mut session = database.session();
     session.set_rights(Rights::Read);
+    session.leave_out_of_statistics();
     // With a first read the snapshot is taken: the response can name its position.
     let begin = ["BEGIN TRANSACTION READONLY", "SELECT 1"];
     let usual = RequestOptions { timeout: Some(LATEST_TIMEOUT), ..RequestOptions::default() };
@@ -119,6 +125,7 @@ fn text(row: Option<&Vec<Value>>) -> Json {
     }
 }
 
+#[derive(Default)]
 struct QueryResult {
     columns: Vec<ResultColumn>,
     /// Rows as JSON arrays, with commas between them.
@@ -127,13 +134,12 @@ struct QueryResult {
     most: usize,
     more: bool,
     failed: Option<Error>,
+    /// The hash of the value that is asked for whole, until that value is found.
+    wanted: Option<String>,
+    whole: Option<Box<RawValue>>,
 }
 
 impl QueryResult {
-    fn up_to(most: usize) -> QueryResult {
-        QueryResult { columns: vec![], rows: vec![], count: 0, most, more: false, failed: None }
-    }
-
     /// Takes a row; false if there is no room for it.
     fn take(&mut self, row: &Row<'_>) -> Result<bool> {
         if self.count == 0 {
@@ -148,7 +154,7 @@ impl QueryResult {
             if column > 0 {
                 self.rows.push(b',');
             }
-            put_shown(&mut self.rows, row.get(column)?);
+            self.put_shown(row.get(column)?);
         }
         self.rows.push(b']');
         self.count += 1;
@@ -159,33 +165,46 @@ impl QueryResult {
         if let Some(error) = self.failed.take() {
             return Err(error);
         }
-        let rows = format!("[{}]", String::from_utf8_lossy(&self.rows));
-        let rows = serde_json::from_str::<Box<RawValue>>(&rows).expect("they were written as JSON");
+        let rows = raw_json(&[b"[", &self.rows[..], b"]"].concat());
         let column = |column: &ResultColumn| json!({"name": column.name, "type": column.decltype});
         Ok(json!({
             "position": position,
             "columns": self.columns.iter().map(column).collect::<Vec<_>>(),
             "rows": rows,
+            "whole": self.whole,
             "more": self.more,
             "took_ms": took.as_secs_f64() * 1e3,
         }))
     }
+
+    /// Appends a value as the change feed has it. A long one is truncated, and says how long it is.
+    fn put_shown(&mut self, value: ValueRef<'_>) {
+        let (mut cut, bytes) = match value {
+            ValueRef::Text(text) if text.len() > MAX_VALUE_BYTES => {
+                let start = &text[..text.floor_char_boundary(MAX_VALUE_BYTES)];
+                (json!({"text": start}), text.as_bytes())
+            }
+            ValueRef::Blob(blob) if blob.len() > MAX_VALUE_BYTES => {
+                (json!({"base64": BASE64.encode(&blob[..MAX_VALUE_BYTES])}), blob)
+            }
+            _ => return put_value(&mut self.rows, value),
+        };
+        cut["bytes"] = bytes.len().into();
+        if bytes.len() <= MAX_WHOLE_BYTES {
+            let hash = format!("{:032x}", xxh3_128(bytes));
+            if self.wanted.take_if(|wanted| *wanted == hash).is_some() {
+                let mut whole = Vec::new();
+                put_value(&mut whole, value);
+                self.whole = Some(raw_json(&whole));
+            }
+            cut["hash"] = hash.into();
+        }
+        self.rows.extend_from_slice(cut.to_string().as_bytes());
+    }
 }
 
-/// Appends a value as the change feed has it; a long one is cut, and says how long it is.
-fn put_shown(out: &mut Vec<u8>, value: ValueRef<'_>) {
-    let cut = match value {
-        ValueRef::Text(text) if text.len() > MAX_VALUE_BYTES => {
-            let end =
-                (0..=MAX_VALUE_BYTES).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
-            json!({"text": &text[..end], "bytes": text.len()})
-        }
-        ValueRef::Blob(blob) if blob.len() > MAX_VALUE_BYTES => {
-            json!({"base64": BASE64.encode(&blob[..MAX_VALUE_BYTES]), "bytes": blob.len()})
-        }
-        _ => return put_value(out, value),
-    };
-    out.extend_from_slice(cut.to_string().as_bytes());
+fn raw_json(written: &[u8]) -> Box<RawValue> {
+    serde_json::from_str(&String::from_utf8_lossy(written)).expect("it was written as JSON")
 }
 
 /// Takes rows until there are enough.

@@ -205,7 +205,7 @@ impl Tokens {
         let (table, hash) = (self.0.get(), hash_of(token));
         match table.find(&hash) {
             None if table.list.revoked.contains(&TokenId::of(&hash)) => Err(REVOKED),
-            None => Err("this token is not among those that come in here"),
+            None => Err("the token is wrong: this node does not know it"),
             Some((entry, _)) if entry.has_expired(now) => Err("this token has expired"),
             Some((_, principal)) => Ok(principal.clone().issued_at(issued_at(token))),
         }

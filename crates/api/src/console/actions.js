@@ -1,7 +1,7 @@
 // What an operator starts: the question before it, and the message after it.
 
 import { post } from "./api.js";
-import { button, by, el, enable, isEnabled, mark, prose, say, show } from "./dom.js";
+import { button, by, enable, isEnabled, mark, prose, redraw, say, show } from "./dom.js";
 import { sentence } from "./format.js";
 
 /** Fired at `window` after an action, so that the loop asks the node at once. */
@@ -17,12 +17,12 @@ export function setChosen(database) {
 }
 
 /** Asks in a dialog, unless the question is about a `database` that is no longer shown. Returns true for yes. */
-export function confirmed({ database = chosen, title, text, lines = [], yes, danger }) {
+export function confirmed({ database = chosen, title, text, content = [], yes, danger }) {
   if (database !== chosen) return false;
   const dialog = by("ask");
   say(by("ask-title"), title);
   say(by("ask-text"), text);
-  by("ask-lines").replaceChildren(...lines.map((line) => el("li", "", line)));
+  by("ask-content").replaceChildren(...content);
   say(by("ask-yes"), yes);
   by("ask-yes").className = danger ? "danger" : "";
   dialog.showModal();
@@ -41,36 +41,51 @@ export function confirmed({ database = chosen, title, text, lines = [], yes, dan
 
 /** Shows a message in the element `id`, or hides the element if there is none. */
 export function tell(id, level = "", text = "") {
-  by(id).replaceChildren(...prose(text));
+  redraw(by(id), text, prose);
   mark(by(id), "data-level", level);
   show(by(id), text);
 }
 
 export const describe = (error) => sentence([error.message, error.hint].filter(Boolean).join("; "));
 
+/** Shows what has become of an action, where the operator sees it. */
+function report(id, level, text) {
+  tell(id, level, text);
+  by(id).scrollIntoView({ block: "nearest" });
+}
+
 /** Shows `doing` in the element `id` while `work` runs, and then the `[level, text]` that it returns, or its error. */
 export async function perform(id, doing, work) {
   const database = chosen;
-  tell(id, "busy", doing);
+  report(id, "busy", doing);
   const [level, text] = await work().catch((error) => ["bad", describe(error)]);
-  tell(id, level, text && database !== chosen ? `In ${database}: ${text}` : text);
+  report(id, level, text && database !== chosen ? `In ${database}: ${text}` : text);
   dispatchEvent(new Event(CHANGED));
 }
 
-/** Makes the button `id` run `work`, one run at a time. */
-export function onClick(id, work) {
-  by(id).onclick = async () => {
-    if (!isEnabled(by(id))) return;
-    enable(by(id), false);
-    await work().finally(() => enable(by(id), true));
+/** Makes a button run `work`, one run at a time. An error is shown in the element `result`. */
+export function onClick(element, result, work) {
+  element.onclick = async () => {
+    if (!isEnabled(element)) return;
+    enable(element, false);
+    await Promise.try(work).catch((error) => report(result, "bad", describe(error)));
+    enable(element, true);
   };
+  return element;
 }
 
 /** A button that posts `body` to `path` once the operator has confirmed `text`, and then shows `done` in `result`.
  *  `recheck` throws if what the operator has confirmed has changed meanwhile. */
-export function decision({ label, text, result, path, body, done, recheck = async () => {} }) {
-  return button(label, "quiet", async () => {
-    if (!(await confirmed({ title: `${label}?`, text, yes: label, danger: true }))) return;
+export function decision({ label, text, content = () => [], result, path, body, done, recheck = async () => {} }) {
+  return onClick(button(label, "quiet"), result, async () => {
+    if (!(await confirmed({ title: `${label}?`, text, content: content(), yes: label, danger: true }))) return;
     await perform(result, "Waiting for the node…", () => recheck().then(() => post(path, body)).then(() => ["good", done]));
   });
 }
+
+// The second click of a double click would repeat the action, or hit the button that has moved under the pointer.
+addEventListener("click", (event) => {
+  if (event.detail < 2 || !event.target.closest("button:not(.repeatable)")) return;
+  event.preventDefault();
+  event.stopPropagation();
+}, { capture: true });

@@ -25,6 +25,8 @@ function lost(method) {
 
 async function send(path, { method = "GET", body, patient = false }) {
   const headers = {};
+  // The browser would refuse such a header, and the node would seem not to answer.
+  if (/[^!-~]/.test(token.kept() ?? "")) throw new Refusal(401, { message: "the token is wrong: it has a space, a curly quote or another character that no token has" });
   if (token.kept()) headers.authorization = `Bearer ${token.kept()}`;
   if (method !== "GET") headers["content-type"] = "application/json";
   const signal = patient ? undefined : AbortSignal.timeout(TIMEOUT);
@@ -35,10 +37,17 @@ async function send(path, { method = "GET", body, patient = false }) {
   throw new Refusal(response.status, answer.error ?? {});
 }
 
-/** Returns the answer's JSON. A `patient` request has no timeout. */
+/** JavaScript would make the real 1.0 an integer. */
+function keepReals(key, value, { source = "" } = {}) {
+  const isCell = Array.isArray(this) || key === "value";
+  return isCell && Number.isInteger(value) && /[.e]/i.test(source) ? { real: source } : value;
+}
+
+/** Returns the answer's JSON. A `patient` request has no timeout, and `hasCells` keeps the types of plain values. */
 export async function ask(path, options = {}) {
   const response = await send(path, options);
-  return response.json().catch(() => Promise.reject(lost(options.method ?? "GET")));
+  const body = await response.text().catch(() => Promise.reject(lost(options.method ?? "GET")));
+  return JSON.parse(body, options.hasCells ? keepReals : undefined);
 }
 
 export const post = (path, body = {}) => ask(path, { method: "POST", body, patient: true });
@@ -61,18 +70,15 @@ export async function postWithProgress(path, body, onProgress) {
   }
 }
 
+export const pathOf = (database) => `/v1/databases/${encodeURIComponent(database)}`;
+
 /** The path of one of a database's routes. */
-export const of = (database, rest) => `/v1/databases/${encodeURIComponent(database)}/${rest}`;
+export const of = (database, rest) => `${pathOf(database)}/${rest}`;
 
-/** JavaScript would make the real 1.0 an integer. */
-function keepReals(key, value, { source = "" } = {}) {
-  return Array.isArray(this) && Number.isInteger(value) && /[.e]/i.test(source) ? { real: source } : value;
-}
-
-/** Runs one statement that only reads. */
-export async function query(database, sql, rows = 1000) {
-  const response = await send(of(database, "query"), { method: "POST", body: { sql, rows }, patient: true });
-  return JSON.parse(await response.text(), keepReals);
+/** Runs one statement that only reads. The answer includes the `request`. */
+export async function query(request) {
+  const { database, sql, rows = 1000, whole } = request;
+  return { ...(await ask(of(database, "query"), { method: "POST", body: { sql, rows, whole }, patient: true, hasCells: true })), request };
 }
 
 /** Keeps the answer to a request that is too costly for every turn of the loop. */

@@ -3,14 +3,14 @@
 // A view is { element, title, draw }, and may have `load`, `enter`, `needsCopy` and the `scope` that it requires.
 // Only the open view sends requests, and a hidden tab sends none.
 
-import { CHANGED, describe, setChosen } from "./actions.js";
+import { CHANGED, describe, setChosen, tell } from "./actions.js";
 import { addressOf, readAddress } from "./address.js";
-import { Cached, Refusal, ask, of, token } from "./api.js";
+import { Cached, Refusal, ask, of, pathOf, token } from "./api.js";
 import { backups } from "./backups.js";
 import { databases } from "./databases.js";
 import { by, el, link, mark, prose, redraw, say, sayOrHide, show } from "./dom.js";
 import { watchNodes } from "./events.js";
-import { findingsOf } from "./findings.js";
+import { absenceOf, findingsOf } from "./findings.js";
 import { count, sentence, span, time } from "./format.js";
 import { held } from "./held.js";
 import { locks } from "./locks.js";
@@ -28,7 +28,8 @@ const VIEWS = new Map(Object.entries({
 const EVERY = 2000;
 /** What is older than this is greyed. */
 const OLD = 6000;
-const COMPARE_EVERY = 5000;
+/** How often other nodes are asked. A dead one makes that slow, so the loop does not wait for it. */
+const PEERS_EVERY = 5000;
 /** The cluster's status costs the node time for each tenant, so a large cluster is asked less often. */
 const CLUSTER_MS_PER_TENANT = 6;
 
@@ -36,12 +37,16 @@ const CLUSTER_MS_PER_TENANT = 6;
 const last = { status: null, at: 0, wanted: null, refusal: null, failure: null };
 const cluster = new Cached();
 const comparison = new Cached();
-let isComparing = false;
+const peers = new Cached();
+const located = new Cached();
 let opened = {};
 /** Ends the pause between two turns, or makes the next pause short. */
 let wake = () => {};
 
 const viewAt = ({ view, table }) => (view === "data" && table !== null ? rows : VIEWS.get(view) ?? overview);
+
+/** A comparison with one writer says nothing about the next. */
+const comparisonKey = ({ name, writer, position }) => `${name} ${writer} ${position.split(".")[0]}`;
 
 /** All that a view may show. */
 function snapshot() {
@@ -50,9 +55,12 @@ function snapshot() {
   const { value: report, error: clusterError } = cluster;
   const name = address.database || (status.default ?? status.databases[0]?.name ?? report?.databases.find(({ placed }) => !placed)?.name ?? "");
   const database = status.databases.find((one) => one.name === name);
-  const compared = database?.role === "reader" ? comparison.get(name) : {};
+  const compared = database?.role === "reader" ? comparison.get(comparisonKey(database)) : {};
+  const isManaged = Boolean(report?.databases.some((one) => one.name === name));
   const seen = {
     status, address, name, database, cluster: report, clusterError, now: Date.parse(status.now),
+    isManaged, isElsewhere: !database && isManaged,
+    located: located.get(name), peers: peers.get(name).value?.nodes, peersError: peers.get(name).error,
     refusal: wanted === address.database ? refusal ?? `This node has no copy of ${name}.` : null,
     comparison: compared.error ? { error: compared.error.message, code: compared.error.code } : compared.value,
     may: (scope) => Boolean(database) && status.caller.databases[name].includes(scope),
@@ -77,27 +85,39 @@ async function loadStatus(wanted) {
   Object.assign(last, { status, at: Date.now(), wanted, refusal });
 }
 
-/** A dead writer makes this slow, so the loop does not wait for it. */
-async function compare(name) {
-  if (isComparing) return;
-  isComparing = true;
-  await comparison.refresh(name, COMPARE_EVERY, () => ask(of(name, "compare"))).catch(() => {});
-  isComparing = false;
+/** The entry of a database that has no copy here, also if it was dropped. */
+async function locate(name) {
+  const { databases: dropped } = await ask(`/v1/databases?${new URLSearchParams({ prefix: name, dropped: true })}`);
+  return ask(pathOf(name)).catch((error) => dropped.findLast((entry) => entry.name === name) ?? Promise.reject(error));
+}
+
+/** Refreshes `cached` unless that is under way, and draws the answer. */
+async function inBackground(cached, key, request) {
+  if (cached.isLoading) return;
+  cached.isLoading = true;
+  await cached.refresh(key, PEERS_EVERY, request).catch(() => {});
+  cached.isLoading = false;
+  draw();
 }
 
 async function load() {
   await loadStatus(readAddress().database);
   const { name, database, mayWatch, clusterRefresh } = snapshot();
   if (last.status.cluster && mayWatch) await cluster.refresh(name, clusterRefresh, () => ask(`/v1/cluster?${new URLSearchParams(name ? { database: name } : {})}`));
-  if (database?.role === "reader") compare(name);
+  if (name && !database && !snapshot().isElsewhere) await located.refresh(name, EVERY, () => locate(name));
   const seen = snapshot();
-  watchNodes(seen);
   const view = viewAt(seen.address);
+  if (database?.role === "reader") inBackground(comparison, comparisonKey(database), () => ask(of(name, "compare")));
+  // Only the other nodes know their sources and their held writes, unless a cluster's status has them.
+  const hasOthers = database && !seen.isManaged && (database.role === "reader" || database.readers.length > 0);
+  if (mayWatch && (view === nodes || hasOthers)) inBackground(peers, name, () => ask(`/v1/nodes?${new URLSearchParams({ database: name })}`));
+  watchNodes(seen);
   if (isAllowed(view, seen)) await view.load?.(seen);
 }
 
 function showBar({ status, name, address, findings }) {
   say(by("node"), status.node);
+  sayOrHide(by("caller"), status.caller.name && `Signed in as ${status.caller.name}`);
   const names = [...new Set([...status.databases.map((one) => one.name), name])].filter(Boolean).sort();
   redraw(by("database"), names, () => names.map((one) => el("option", "", one)));
   if (by("database").value !== name) by("database").value = name;
@@ -117,18 +137,20 @@ function showBar({ status, name, address, findings }) {
 }
 
 /** Why the view, or a part of it, cannot be shown. */
-function obstacle(view, { database, name, refusal, cluster, may }) {
+function obstacle(view, seen) {
+  const { database, name, refusal, may } = seen;
   if (database) {
     if (!view.scope || may(view.scope)) return [];
     const known = view === held ? `${count(database.held, "write is", "writes are")} held in ${name}. ` : "";
     return prose(`${known}To use this view, you need a token with the scope \`${view.scope}\` for ${name}.`);
   }
   if (view === databases || view === nodes) return [];
-  const choose = link("Choose one in Databases", addressOf("databases"));
-  if (!name) return ["No database is chosen. ", choose];
+  if (!name) return ["No database is chosen. ", link("Choose one in Databases", addressOf("databases"))];
   if (!refusal) return [`Opening ${name}…`];
-  const isElsewhere = cluster?.databases.some((one) => one.name === name);
-  return [...prose(refusal), " ", isElsewhere ? link("Open the console of a node that has a copy", addressOf("nodes", name)) : choose];
+  const absence = absenceOf(seen);
+  // The overview has it among its findings.
+  if (absence) return view === overview ? [] : [absence.text, " ", link("Open Databases", absence.href)];
+  return [...prose(refusal), " ", link("Open the console of a node that has a copy", addressOf("nodes", name))];
 }
 
 function draw() {
@@ -162,12 +184,13 @@ function showFreshness() {
   mark(by("fresh"), "data-state", state);
   say(by("fresh-text"), { live: "live", wait: "connecting…", away: "no answer", locked: "no token", old: "old" }[state]);
   mark(by("main"), "data-old", isOld);
+  if (isLocked) show(by("caller"), false);
   const since = last.at ? ` The data shown is from ${time(last.at)}, ${span(Math.max(1, Math.floor(age / 1000)) * 1000)} ago.` : "";
   sayOrHide(by("away"), last.failure && `${isLocked ? "This node requires a token." : describe(last.failure).replaceAll("`", "")}${since}`);
 }
 
 function askForToken(error) {
-  say(by("login-text"), token.kept() ? sentence(error.message) : "You need the scope read to look, and admin to see held writes or change anything.");
+  tell("login-error", "bad", token.kept() ? sentence(error.message) : "");
   by("token").value = "";
   by("login").showModal();
 }
@@ -181,7 +204,7 @@ async function turn() {
     last.failure = error;
     if (error.status === 401) askForToken(error);
   }
-  show(by("forget"), token.kept());
+  show(by("forget"), token.kept() && last.status);
   draw();
 }
 

@@ -49,7 +49,7 @@ function stateNotes({ database, may }, { points, error }) {
   if (!points) return [...notes, "Listing the backup…"];
   if (!points.location) {
     const none = role === "writer" ? "This database has no continuous backup. Set `backup.to` in the configuration of every node."
-      : "This node has no backup settings. If the leader has some, copy them here, or the backup stops after a failover.";
+      : "This node has no backup settings. If it may become the leader, copy the leader's here, or the backup stops then.";
     return backup ? [...notes, "Another process writes that backup. `syncline backup list` shows its restore points."] : [{ text: none, level: "warn" }];
   }
   const stored = points.ranges.at(-1)?.last_version;
@@ -76,13 +76,13 @@ function draw(seen) {
   say(by("backup-title"), `Backup of ${name}`);
   showNotes("backup-notes", stateNotes(seen, listing));
   show(by("restore-card"), points?.ranges?.length);
-  if (points?.ranges?.length) showRestore(name, points, Boolean(seen.database.mirror) && !seen.status.databases.some(({ application }) => application));
+  if (points?.ranges?.length) showRestore(seen.database, points, Boolean(seen.database.mirror) && !seen.status.databases.some(({ application }) => application));
   show(by("backup-check-card"), points?.location || listing.error);
   showNotes("backup-checks", points?.location ? checkNotes(points, now) : []);
 }
 
-onClick("backup-list", () => list(listing.database));
-onClick("backup-verify", () => perform("backup-result", "Restoring the backup to a temporary copy…", async () => {
+onClick(by("backup-list"), "backup-result", () => list(listing.database));
+onClick(by("backup-verify"), "backup-result", () => perform("backup-result", "Restoring the backup to a temporary copy…", async () => {
   const { database } = listing;
   await post(of(database, "restore-points/verify")).finally(() => listing.database === database && list(database));
   return [];

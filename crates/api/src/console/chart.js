@@ -10,8 +10,10 @@ export const LONGEST = 600_000;
 /** How long a time a chart shows, each with its marks: the shortest that has room for every sample. */
 const SPANS = [[60_000, 15_000, "s"], [120_000, 30_000, "s"], [300_000, 60_000, "min"], [LONGEST, 120_000, "min"]];
 /** Samples further apart than this are not joined. */
-const GAP = 3500;
+export const GAP = 3500;
 const RECENT = 10_000;
+/** The first time label begins at its mark, and the others are centred on theirs. So they need one and a half widths. */
+const LABEL_ROOM = 76;
 
 /** The time that charts of these samples show. */
 export function spanOf(samples, now) {
@@ -105,7 +107,8 @@ export class Chart {
       svg("line", { x1: EDGE.left, x2: this.width - EDGE.right, y1: up(tick), y2: up(tick) }),
       svg("text", { x: EDGE.left - 6, y: up(tick) + 4, "text-anchor": "end" }, this.format(tick)),
     ]);
-    const marks = Array.from({ length: this.span / this.every }, (_, i) => this.span - i * this.every);
+    const step = this.every * Math.ceil(LABEL_ROOM / (this.across(this.every) - this.across(0)));
+    const marks = Array.from({ length: Math.ceil(this.span / step) }, (_, i) => this.span - i * step);
     const times = marks.map((ago) => svg("text",
       { x: this.across(this.now - ago), y: HEIGHT - 5, "text-anchor": ago === this.span ? "start" : "middle" },
       `−${ago / (this.unit === "s" ? 1000 : 60_000)} ${this.unit}`));

@@ -3,10 +3,10 @@
 import { decision, describe } from "./actions.js";
 import { Cached, ask, of } from "./api.js";
 import { by, el, list, say, show } from "./dom.js";
-import { count, dateAndTime, shownValue } from "./format.js";
+import { count, dateAndTime } from "./format.js";
+import { plainValue, showValue } from "./values.js";
 
 const MAX_CONFLICTS = 50;
-const MAX_CHARACTERS = 200;
 const REFRESH = 6000;
 
 const open = new Cached();
@@ -14,18 +14,12 @@ const listed = ({ conflicts, expiring_conflicts = 0 }) => conflicts + expiring_c
 const keyOf = (database) => `${database.name} ${listed(database)}`;
 
 export async function loadConflicts(database) {
-  if (listed(database)) await open.refresh(keyOf(database), REFRESH, () => ask(of(database.name, "conflicts")));
-}
-
-/** Texts are quoted, because "1" is not 1. */
-function literal(value) {
-  if (typeof value !== "string") return shownValue(value)[1];
-  return JSON.stringify(value.slice(0, MAX_CHARACTERS)) + (value.length > MAX_CHARACTERS ? "…" : "");
+  if (listed(database)) await open.refresh(keyOf(database), REFRESH, () => ask(of(database.name, "conflicts"), { hasCells: true }));
 }
 
 /** A conflict keeps its id when its writers write again. */
 async function ensureUnchanged(database, { id, versions }) {
-  const now = await ask(of(database, `conflicts/${id}`)).catch((error) => (error.code === "CONFLICT_UNKNOWN" ? null : Promise.reject(error)));
+  const now = await ask(of(database, `conflicts/${id}`), { hasCells: true }).catch((error) => (error.code === "CONFLICT_UNKNOWN" ? null : Promise.reject(error)));
   if (JSON.stringify(now?.versions) === JSON.stringify(versions)) return;
   open.expire();
   const reason = now ? "the versions have changed meanwhile. Choose again among the new ones" : "the conflict was resolved or overwritten meanwhile";
@@ -34,18 +28,21 @@ async function ensureUnchanged(database, { id, versions }) {
 
 function item(database, conflict, mayDecide) {
   const { id, table, key, column, versions } = conflict;
-  const place = `${column} in row ${key.map(literal).join(", ")} of ${table}`;
+  const keyParts = () => key.flatMap((part, i) => [i ? ", " : "", ...showValue(plainValue(part), { isQuoted: true, title: `Key of ${table}` })]);
+  const place = () => el("p", "entry-title", `${column} in row `, ...keyParts(), ` of ${table}`);
   const row = ({ writer, at, value }, i) => {
+    const other = versions.at(i ? 0 : 1);
+    const shown = () => el("p", "mono", ...showValue(plainValue(value), { other: other && plainValue(other.value), isQuoted: true, title: `${column} at ${writer}` }));
     const keep = decision({
-      label: "Keep this value", text: `At all writers, ${place} gets the value of ${writer}: ${literal(value)}.`,
+      label: "Keep this value", text: `All writers get the value of ${writer}, also in any columns that are merged together with this one.`, content: () => [place(), shown()],
       done: `Kept the value of ${writer}.`, result: "conflicts-result", path: of(database, `conflicts/${id}/resolve`), body: { take: writer },
       recheck: () => ensureUnchanged(database, conflict),
     });
     keep.ariaLabel = `Keep this value, from ${writer}`;
     const origin = [writer, at && dateAndTime(at), i === 0 && "shown to clients"].filter(Boolean).join(", ");
-    return el("div", "version", el("div", "", el("p", "mono", literal(value)), el("p", "hint", origin)), mayDecide ? keep : "");
+    return el("div", "version", el("div", "", shown(), el("p", "hint", origin)), mayDecide ? keep : "");
   };
-  return el("li", "", el("p", "entry-title", place), ...versions.map(row));
+  return el("li", "", place(), ...versions.map(row));
 }
 
 export function showConflicts(database, mayDecide) {

@@ -2,11 +2,11 @@
 //
 // The node sorts. In the order by name, those with a problem are fetched one by one, and put in front of the first page.
 
-import { CHANGED, confirmed, describe, perform } from "./actions.js";
-import { addressOf } from "./address.js";
-import { Cached, ask, of, post } from "./api.js";
-import { button, by, enable, isEnabled, say, sayOrHide, show, showRows } from "./dom.js";
-import { bytes, count, dateAndTime, number, span } from "./format.js";
+import { confirmed, describe, onClick, perform } from "./actions.js";
+import { addressOf, pagesOf, setOptions, turnBack, turnTo } from "./address.js";
+import { Cached, ask, of, pathOf, post } from "./api.js";
+import { button, by, enable, isEnabled, say, sayOrHide, setValue, show, showRows } from "./dom.js";
+import { bytes, count, dateAndTime, number, span, time } from "./format.js";
 
 const PAGE = 25;
 const MAX_TROUBLED = 8;
@@ -16,38 +16,35 @@ const REFRESH_SORTED = 60_000;
 const LEVELS = { open: "good", creating: "busy", moving: "busy", unavailable: "bad" };
 const STATES = { configured: "permanent", closed: "idle" };
 
-const path = (name) => `/v1/databases/${encodeURIComponent(name)}`;
 const page = (query) => ask(`/v1/databases?${new URLSearchParams(query)}`);
 
 const listed = new Cached();
-/** The value of `after` for each page behind the first, up to the one that is shown. */
-let trail = [];
 
-function wanted() {
-  const sort = by("list-sort").value;
-  const after = trail.at(-1);
-  return { prefix: by("list-search").value.trim(), dropped: by("list-dropped").checked, ...(sort && { sort }), ...(after && { after }) };
+function wanted({ address: { options } }) {
+  const { search = "", sort, dropped } = options;
+  const after = pagesOf(options).at(-1);
+  return { search: search.trim(), dropped: Boolean(dropped), ...(sort && { sort }), ...(after && { after }) };
 }
 
 /** A page for each of the first databases that the cluster or this node names in a problem. */
-function troubledPages({ cluster, status }, prefix) {
+function troubledPages({ cluster, status }, search) {
   const ofCluster = cluster?.problems.flatMap(({ databases }) => databases) ?? [];
   const ofNode = status.placed.unwell.map(({ name }) => name);
-  const names = [...new Set([...ofCluster, ...ofNode])].filter((name) => name.startsWith(prefix)).slice(0, MAX_TROUBLED);
+  const names = [...new Set([...ofCluster, ...ofNode])].filter((name) => name.toLowerCase().includes(search.toLowerCase())).slice(0, MAX_TROUBLED);
   return Promise.all(names.map((name) => page({ prefix: name, limit: 1 })));
 }
 
 async function loadPage(seen, query) {
   const answer = await page({ ...query, limit: PAGE });
   if (query.dropped || query.sort || query.after) return answer;
-  const pages = [...(await troubledPages(seen, query.prefix)), answer];
+  const pages = [...(await troubledPages(seen, query.search)), answer];
   const byName = new Map(pages.flatMap(({ databases }) => databases).map((entry) => [entry.name, entry]));
   const databases = [...byName.values()].sort((a, b) => Boolean(b.problem) - Boolean(a.problem));
   return { databases, next: answer.next, administered: pages.flatMap(({ administered }) => administered) };
 }
 
 function load(seen) {
-  const query = wanted();
+  const query = wanted(seen);
   const maxAge = query.sort ? REFRESH_SORTED : Math.max(REFRESH, seen.clusterRefresh);
   return listed.refresh(JSON.stringify(query), maxAge, () => loadPage(seen, query));
 }
@@ -81,25 +78,30 @@ function cellsOf(entry) {
 
 function rowOf(entry, mayChange) {
   const [label, change] = entry.state === "dropped" ? ["Undrop", undrop] : ["Drop", drop];
-  const buttons = () => [Object.assign(button(label, "quiet", () => change(entry)), { ariaLabel: `${label} ${entry.name}` })];
+  const buttons = () => [Object.assign(onClick(button(label, "quiet"), "list-result", () => change(entry)), { ariaLabel: `${label} ${entry.name}` })];
   return { key: `${entry.name} ${entry.id} ${label} ${mayChange}`, cells: cellsOf(entry), buttons: mayChange && entry.state !== "configured" && buttons };
 }
 
 function draw(seen) {
-  const query = wanted();
-  const { value, error } = listed.get(JSON.stringify(query));
-  say(by("list-summary"), summary(seen));
-  enable(by("list-previous"), trail.length > 0);
+  const query = wanted(seen);
+  const { options } = seen.address;
+  const earlierPages = pagesOf(options).length;
+  const { value, error, loadedAt } = listed.get(JSON.stringify(query));
+  setValue(by("list-search"), options.search ?? "");
+  setValue(by("list-sort"), query.sort ?? "");
+  by("list-dropped").checked = query.dropped;
+  say(by("list-summary"), `${summary(seen)}${loadedAt > 0 && Date.now() - loadedAt > 2 * REFRESH ? ` The list is from ${time(loadedAt)}.` : ""}`);
+  enable(by("list-previous"), earlierPages > 0);
   enable(by("list-next"), value?.next);
   if (error) sayOrHide(by("list-none"), describe(error));
   if (!value) return;
   say(by("list-leader"), query.dropped ? "Dropped" : "Leader");
   say(by("list-nodes"), query.dropped ? "Kept until" : "Nodes");
   showRows("list", value.databases.map((entry) => rowOf(entry, value.administered.includes(entry.name))));
-  const none = `No ${query.dropped ? "dropped " : ""}database ${query.prefix ? `begins with “${query.prefix}”` : "is listed"}.`;
+  const none = `No ${query.dropped ? "dropped " : ""}database ${query.search ? `has “${query.search}” in its name` : "is listed"}.`;
   sayOrHide(by("list-none"), value.databases.length ? "" : none);
-  show(by("list-pages"), value.next || trail.length);
-  say(by("list-page"), `Page ${number(trail.length + 1)}`);
+  show(by("list-pages"), value.next || earlierPages);
+  say(by("list-page"), `Page ${number(earlierPages + 1)}`);
   show(by("create-form"), seen.status.caller.administers_any);
 }
 
@@ -112,7 +114,7 @@ async function create() {
   const from = by("create-from").value.trim();
   enable(by("create"), false);
   await change(`Creating ${name}…`, async () => {
-    const { nodes } = await ask(path(name), { method: "PUT", body: from ? { from } : {}, patient: true });
+    const { nodes } = await ask(pathOf(name), { method: "PUT", body: from ? { from } : {}, patient: true });
     by("create-form").reset();
     return `Created ${name} on ${nodes.join(", ")}.`;
   });
@@ -123,8 +125,8 @@ async function drop({ name, id }) {
   const text = "Its clients lose it at once. You can bring it back for a limited time, and then its files are deleted.";
   if (!(await confirmed({ title: `Drop ${name}?`, text, yes: "Drop it", danger: true }))) return;
   await change(`Dropping ${name}…`, async () => {
-    if ((await ask(path(name))).id !== id) throw new Error(`Nothing was dropped, because ${name} is now another database`);
-    const { kept_until } = await ask(path(name), { method: "DELETE", patient: true });
+    if ((await ask(pathOf(name))).id !== id) throw new Error(`Nothing was dropped, because ${name} is now another database`);
+    const { kept_until } = await ask(pathOf(name), { method: "DELETE", patient: true });
     return `Dropped ${name}.${kept_until ? ` It can be brought back until ${dateAndTime(kept_until)}.` : ""}`;
   });
 }
@@ -136,16 +138,11 @@ function undrop({ name, id }) {
   });
 }
 
-function turnTo(pages) {
-  trail = pages;
-  // A second click must not use the old page's `next`.
-  enable(by("list-next"), false);
-  dispatchEvent(new Event(CHANGED));
-}
-
-for (const id of ["list-search", "list-dropped", "list-sort"]) by(id).oninput = () => turnTo([]);
-by("list-previous").onclick = () => turnTo(trail.slice(0, -1));
-by("list-next").onclick = () => isEnabled(by("list-next")) && turnTo([...trail, listed.value.next]);
+by("list-search").oninput = () => setOptions({ search: by("list-search").value, pages: "" });
+by("list-sort").oninput = () => setOptions({ sort: by("list-sort").value, pages: "" });
+by("list-dropped").oninput = () => setOptions({ dropped: by("list-dropped").checked ? "true" : "", pages: "" });
+by("list-previous").onclick = () => isEnabled(by("list-previous")) && turnBack();
+by("list-next").onclick = () => isEnabled(by("list-next")) && turnTo(listed.value.next);
 by("create-form").onsubmit = (event) => {
   event.preventDefault();
   if (isEnabled(by("create"))) create();

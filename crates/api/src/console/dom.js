@@ -59,6 +59,11 @@ export const enable = (element, enabled) => mark(element, "aria-disabled", !enab
 
 export const isEnabled = (element) => element.getAttribute("aria-disabled") !== "true";
 
+/** Sets a field when `value` changes. In between, the field keeps what the operator types. */
+export function setValue(field, value) {
+  if (field.given !== value) field.value = field.given = value;
+}
+
 /** Builds the children again if `model` has changed. */
 export function redraw(parent, model, build) {
   const key = JSON.stringify(model);

@@ -23,7 +23,7 @@ function between(before, sample, isMirror) {
   const events = [];
   const add = (level, text) => events.push({ at: sample.at, level, text });
   const state = stateOf(sample.state, isMirror);
-  if (before && sample.at - before.at > PAUSE) add("warn", `The node was paused for ${span(sample.at - before.at)}`);
+  if (sample.span_ms > PAUSE) add("warn", `The node was paused for ${span(sample.span_ms)}`);
   if (state?.title && sample.state !== before?.state) add(state.level, state.title);
   else if (sample.grade !== (before?.grade ?? "ok")) add(GRADES[sample.grade], GRADE_EVENTS[sample.grade]);
   if (before?.epoch && sample.epoch !== before.epoch) add("busy", "The leader changed or restarted");
@@ -55,8 +55,15 @@ export function watchNodes({ name: database, topology, now }) {
   watched.events = watched.events.slice(-MAX_EVENTS);
 }
 
-export function showEvents(samples, { database }) {
-  const events = [...ofSamples(samples, Boolean(database?.mirror)), ...watched.events].sort((a, b) => b.at - a.at).slice(0, MAX_EVENTS);
+/** A process leaves no samples behind, so only a page that was open knows when the previous one was last seen. */
+function ofStart(at, samples) {
+  const last = samples.findLast((sample) => sample.at < at);
+  if (!last) return { at, level: "busy", text: "This node started" };
+  return { at, level: "warn", text: `This node started again. It stopped or crashed after ${time(last.at)}` };
+}
+
+export function showEvents(samples, starts, { database }) {
+  const events = [...starts.map((at) => ofStart(at, samples)), ...ofSamples(samples, Boolean(database?.mirror)), ...watched.events].sort((a, b) => b.at - a.at).slice(0, MAX_EVENTS);
   const minutes = Math.ceil(samples.length / 60);
   if (!events.length) events.push({ at: 0, level: "", text: minutes ? `None in the last ${minutes > 1 ? count(minutes, "minute") : "minute"}.` : "None yet." });
   list(by("events"), events, ({ at, text }) => `${at} ${text}`, ({ at, level, text }) => el("li", `event ${level}`, ...(at ? [el("time", "", time(at))] : []), text));

@@ -3,7 +3,7 @@
 // The page never shows better news than the node: every finding of the node and of its cluster is here. The page adds
 // what the node only displays, such as a silent reader or an open conflict.
 
-import { count, sentence, withFullStop } from "./format.js";
+import { count, dateAndTime, sentence, withFullStop } from "./format.js";
 import { GRADES, TITLES, stateOf } from "./states.js";
 import { commandOf, nodesIn, topologyOf } from "./topology.js";
 
@@ -62,11 +62,14 @@ const SILENCE = {
   leader: ["Reads continue, and writes are refused.", "start it, or promote a follower with `syncline promote`.", ["no-leader", "loading"]],
 };
 
-function ofOtherNodes(nodes, codes) {
+/** A cluster replaces its leader by itself, and a promotion would only disturb that. */
+const SILENCE_IN_CLUSTER = { ...SILENCE, leader: ["Writes wait for the next leader.", "wait. The cluster elects a leader by itself.", SILENCE.leader[2]] };
+
+function ofOtherNodes(nodes, codes, silence) {
   const findings = [];
   for (const { name, role, level, state, here } of nodes) {
-    if (here || !(role in SILENCE) || !["dead", "bad", "warn"].includes(level)) continue;
-    const [text, next, explainedBy] = SILENCE[role];
+    if (here || !(role in silence) || !["dead", "bad", "warn"].includes(level)) continue;
+    const [text, next, explainedBy] = silence[role];
     if (explainedBy.some((code) => codes.has(code))) continue;
     const subject = `The ${role} ${name}`;
     findings.push(level === "dead"
@@ -90,9 +93,10 @@ function ofStoredData({ name: database, conflicts, inexact, held }, codes) {
 /** What the page adds for one of this node's databases. The nodes of a cluster are among the cluster's problems. */
 function added(seen, database) {
   const codes = new Set(database.health.findings.map(({ code }) => code));
-  const topology = database === seen.database ? seen.topology : topologyOf({ ...seen, database, name: database.name, comparison: undefined });
+  const topology = database === seen.database ? seen.topology : topologyOf({ ...seen, database, name: database.name, comparison: undefined, peers: undefined });
   const nodes = nodesIn(topology).filter(({ name }) => !seen.cluster?.nodes.some((node) => node.name === name));
-  return [...ofOtherNodes(nodes, codes), ...ofStoredData(database, codes)].map((finding) => ({ ...finding, database: database.name }));
+  const silence = Number.isInteger(database.replication?.needed) ? SILENCE_IN_CLUSTER : SILENCE;
+  return [...ofOtherNodes(nodes, codes, silence), ...ofStoredData(database, codes)].map((finding) => ({ ...finding, database: database.name }));
 }
 
 /** A command that is still starting is no finding of its node, but its clients wait. */
@@ -105,10 +109,37 @@ function ofCommand(seen) {
   });
 }
 
+/** A failover leaves its undone writes at the former leader, which may be the last node that the operator opens. */
+function ofWritesHeldElsewhere({ peers = [], cluster, name: database }) {
+  const holders = peers.slice(1).map(({ facts }) => facts).filter((facts) => facts?.copy?.undone > 0 && !cluster?.nodes.some(({ name }) => name === facts.name));
+  return holders.map(({ name, copy }) => ({
+    level: "warn", title: `Writes are held at ${name}`, text: `${count(copy.undone, "undone write is", "undone writes are")} held at ${name}.`,
+    next: "review the held writes in that node's console.", view: "nodes", database,
+  }));
+}
+
 /** What keeps the page from knowing that the cluster is well. A token for one database may not see the cluster. */
 function doubts({ clusterError }) {
   if (!clusterError) return [];
   return [{ level: "warn", title: "The state of the cluster is unknown", text: sentence(clusterError.message), next: "open another node's console.", view: "nodes" }];
+}
+
+/** Why the page knows nothing of the chosen database. Nothing if it does. */
+export function absenceOf({ name, database, isElsewhere, located: { value: entry, error } = {} }) {
+  if (!name || database || isElsewhere) return undefined;
+  const finding = (level, title, text, next = "", href = "#/databases") => ({ level, title, text, next, href, view: "databases" });
+  if (error?.status === 403) {
+    return finding("bad", `Your token has no access to ${name}`, `Your token has no scope for ${name}, whether or not that database exists.`, "check the name, or sign in with another token.");
+  }
+  if (error?.status < 429) return finding("bad", `There is no database ${name}`, `This node knows of no database ${name}.`, "check the name, including its case.");
+  if (error) return finding("warn", `The state of ${name} is unknown`, sentence(error.message), "open another node's console.");
+  if (!entry) return finding("busy", `Looking for ${name}`, `Looking for ${name}…`);
+  if (entry.state === "dropped") {
+    const text = `${name} was dropped at ${dateAndTime(entry.dropped_at)}, and is kept until ${dateAndTime(entry.kept_until)}.`;
+    return finding("bad", `${name} was dropped`, text, "undrop it if you need it.", `#/databases?${new URLSearchParams({ dropped: true, search: name })}`);
+  }
+  const text = `This node serves no copy of ${name}, which is on ${entry.nodes.join(", ")}${entry.problem ? `: ${entry.problem}` : ""}.`;
+  return finding(entry.problem ? "warn" : "busy", `This node has no copy of ${name}`, text, "open the console of a node that has a copy.");
 }
 
 /** The most serious first, and among equals those of the chosen database. */
@@ -127,9 +158,11 @@ export function findingsOf(seen) {
   const problems = cluster?.problems.filter((problem) => !isRepeated(problem)) ?? [];
   const isSaidByCluster = ({ code, subject }) => code === "node-away" && problems.some((problem) => [problem.subject, problem.node].includes(subject));
   const all = [
+    ...[absenceOf(seen)].filter(Boolean),
     ...reported.filter(([finding]) => !isSaidByCluster(finding)).map((pair) => ofNode(...pair)),
     ...problems.map(ofCluster),
     ...[database, ...status.databases.filter((other) => other !== database)].filter(Boolean).flatMap((one) => added(seen, one)),
+    ...ofWritesHeldElsewhere(seen),
     ...ofCommand(seen),
     ...doubts(seen),
   ];

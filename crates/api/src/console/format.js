@@ -1,8 +1,6 @@
-// Numbers, sizes, times and values as text.
+// Numbers, sizes and times as text.
 
 const numbers = new Intl.NumberFormat("en");
-const clock = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit" });
-const SHOWN_BYTES = 12;
 
 /** Versions come as text, because they may be too large for a number. */
 export const number = (n) => numbers.format(typeof n === "string" ? BigInt(n) : n);
@@ -23,10 +21,10 @@ export function ago(at, now) {
   return ms < 1500 ? "just now" : `${span(Math.round(ms / 1000) * 1000)} ago`;
 }
 
-/** The time of day, in the browser's zone. */
-export const time = (at) => clock.format(new Date(at));
+/** The time of day. All times are in UTC, like those of the log and of the commands. */
+export const time = (at) => `${new Date(at).toISOString().slice(11, 19)} UTC`;
 
-export const dateAndTime = (at) => `${new Date(at).toLocaleDateString("en-CA")} ${time(at)}`;
+export const dateAndTime = (at) => `${new Date(at).toISOString().slice(0, 10)} ${time(at)}`;
 
 export function bytes(size) {
   if (size < 2 ** 20) return `${Math.ceil(size / 1024)} KiB`;
@@ -39,23 +37,9 @@ export const withFullStop = (text) => (/[.?!…]$/.test(text) ? text : `${text}.
 
 /** A node's message may begin with the name of a node or a table, which keeps its case. */
 export function sentence(text) {
-  const beginsWithWord = /^(the|this|no|it|its|there|only|every|all|at|if|too|acknowledged|writes|rows|a \w+ (is|has|of|was)) /.test(text);
+  const beginsWithWord = /^(a value|the|this|no|it|its|there|only|every|all|at|if|too|acknowledged|writes|rows|a \w+ (is|has|of|was)) /.test(text);
   return withFullStop(beginsWithWord ? text[0].toUpperCase() + text.slice(1) : text);
 }
 
 /** A sentence to append where a member of a cluster could not confirm that a query's rows are current. */
 export const staleness = ({ may_be_old }) => (may_be_old ? " No leader confirms this node's data, so it may be old." : "");
-
-/** A value of a query or of the change feed: its class for the style sheet, and its text. */
-export function shownValue(value) {
-  if (value === null) return ["null", "NULL"];
-  if (typeof value === "number") return ["n", String(value)];
-  if (typeof value === "string") return ["", value];
-  if ("integer" in value) return ["n", value.integer];
-  if ("real" in value) return ["n", value.real];
-  if ("text" in value) return ["", `${value.text}… (${count(value.bytes, "byte")})`];
-  const content = Uint8Array.from(atob(value.base64), (c) => c.charCodeAt(0));
-  const hex = Array.from(content.subarray(0, SHOWN_BYTES), (byte) => byte.toString(16).padStart(2, "0")).join("");
-  const length = value.bytes ?? content.length;
-  return ["blob", `x'${hex}${length > SHOWN_BYTES ? "…" : ""}' (${count(length, "byte")})`];
-}

@@ -4,8 +4,9 @@ import { CHANGED, confirmed, describe, onClick, perform, tell } from "./actions.
 import { addressOf } from "./address.js";
 import { Cached, ask, of, post, postWithProgress } from "./api.js";
 import { loadConflicts, showConflicts } from "./conflicts.js";
-import { button, by, el, list, mark, say, show, showNotes } from "./dom.js";
+import { button, by, el, list, mark, redraw, say, sayOrHide, show, showNotes } from "./dom.js";
 import { count, dateAndTime, number, sentence, versionOf } from "./format.js";
+import { Live } from "./live.js";
 import { bothSides } from "./sides.js";
 
 const PAGE = 20;
@@ -23,6 +24,8 @@ const entries = new Cached();
 const keyOf = ({ name, held }) => `${name} ${held}`;
 /** How many more pages the operator has asked for: of the dependents of an entry, or of the "groups". */
 const pages = new Map();
+/** For each entry whose sides are shown, by id: the element, and its answer. */
+const panels = new Map();
 let shown;
 /** Among many writers, only a writer decides, and not its followers. */
 let mayDecide;
@@ -38,21 +41,46 @@ const fetchEntry = (database, id) => ask(of(database, `held/${id}`), { patient: 
 /** What speaks against replaying the entry now. Only a dry run also finds the constraints that would fail. */
 const warningsOf = ({ hazards }) => hazards.map(({ reason }) => sentence(reason));
 
-function detailsOf(entry) {
-  const statements = entry.rows.length ? [] : [el("ul", "lines mono", ...entry.detail.map((line) => el("li", "", line)))];
-  return [...bothSides(entry.rows), ...statements, ...warningsOf(entry).map((text) => el("p", "warning", el("strong", "", "Warning: "), text))];
+/** The node describes only the first changes of a large entry. */
+function linesOf({ detail, changes }, most = Infinity) {
+  const lines = detail.slice(0, most);
+  const rest = changes > lines.length ? [`… and ${count(changes - lines.length, "more change")}`] : [];
+  return el("ul", "lines mono", ...[...lines, ...rest].map((line) => el("li", "", line)));
 }
 
-async function toggle(database, id, details, toggler) {
+/** Rows are shown beside the current ones. Only the lines describe a change of the schema. */
+function detailsOf(entry) {
+  const hasSteps = entry.detail.some((line) => line.startsWith("schema: "));
+  return [
+    ...warningsOf(entry).map((text) => el("p", "warning", el("strong", "", "Warning: "), text)),
+    ...(hasSteps || !entry.rows.length ? [linesOf(entry)] : []),
+    ...bothSides(entry.rows),
+  ];
+}
+
+function toggle(id, details, toggler) {
   const opens = details.hidden;
-  try {
-    details.replaceChildren(...(opens ? detailsOf(await fetchEntry(database, id)) : []));
-  } catch (error) {
-    details.replaceChildren(el("p", "result", describe(error)));
-  }
+  if (opens) panels.set(id, { details, live: new Live() });
+  else panels.delete(id);
   show(details, opens);
   mark(toggler, "aria-expanded", opens);
   say(toggler, opens ? "Hide both sides" : "Show both sides");
+  dispatchEvent(new Event(CHANGED));
+}
+
+function showPanels({ name, position }) {
+  for (const [id, panel] of panels) {
+    if (!panel.details.isConnected) {
+      panels.delete(id);
+      continue;
+    }
+    const { value, error, note } = panel.live.get(id, position, () => fetchEntry(name, id));
+    const [remark, content] = panel.details.children;
+    sayOrHide(remark, error ? describe(error) : value ? note : "Reading…");
+    // An entry may be large, so it is compared only when it was read again.
+    if (!panel.drawn || value !== panel.drawn) redraw(content, value ?? null, (entry) => (entry ? detailsOf(entry) : []));
+    panel.drawn = value;
+  }
 }
 
 function decide(doing, work) {
@@ -60,29 +88,54 @@ function decide(doing, work) {
   return perform("held-result", doing, () => work().finally(() => entries.expire()));
 }
 
-function firstLines(detail) {
-  const rest = detail.length - MAX_DIALOG_LINES;
-  return rest > 0 ? [...detail.slice(0, MAX_DIALOG_LINES), `… and ${count(rest, "more line")}`] : detail;
-}
-
 async function replay(database, id) {
   const entry = await fetchEntry(database, id);
   const force = entry.hazards.some(({ needs_force }) => needs_force);
-  const text = [...warningsOf(entry), "The write becomes a new commit, or nothing changes and you get the reason."].join(" ");
-  const question = { database, title: `Replay write ${id} in ${database}?`, text, lines: firstLines(entry.detail), yes: force ? "Replay it anyway" : "Replay it", danger: entry.hazards.length > 0 };
+  const text = `The write, with its ${count(entry.changes, "change")}, becomes a new commit. Or nothing changes, and you get the reason.`;
+  const question = { database, title: `Replay write ${id} in ${database}?`, text, content: detailsOf(entry), yes: force ? "Replay it anyway" : "Replay it", danger: entry.hazards.length > 0 };
   if (!(await confirmed(question))) return;
   await decide(`Replaying write ${id}…`, async () => {
-    const { position, warnings } = await post(of(database, `held/${id}/replay`), { force });
+    // With the preview, the node overwrites no other values than those that the question has shown.
+    const { position, warnings } = await post(of(database, `held/${id}/replay`), { force, preview: entry.preview });
     const sentences = [`Write ${id} was replayed as version ${number(versionOf(position))}.`, ...warnings.map((warning) => `Warning: ${warning}.`)];
     return [warnings.length ? "warn" : "good", sentences.join(" ")];
   });
 }
 
 async function discard(database, id) {
-  const { detail } = await fetchEntry(database, id);
-  const question = { database, title: `Discard write ${id} of ${database}?`, text: "Its changes are then lost, because nothing else keeps them.", lines: firstLines(detail), yes: "Discard it", danger: true };
+  const entry = await fetchEntry(database, id);
+  const text = `Its ${count(entry.changes, "change is", "changes are")} then lost, because nothing else keeps ${entry.changes === 1 ? "it" : "them"}.`;
+  const question = { database, title: `Discard write ${id} of ${database}?`, text, content: [linesOf(entry, MAX_DIALOG_LINES)], yes: "Discard it", danger: true };
   if (!(await confirmed(question))) return;
   await decide(`Discarding write ${id}…`, () => post(of(database, `held/${id}/discard`)).then(() => ["good", `Write ${id} was discarded.`]));
+}
+
+/** The entries of a group now, with those of other groups that build on them. */
+async function fetchGroup(database, group) {
+  const members = new Map();
+  for (const entry of (await ask(of(database, "held"), { patient: true })).held) {
+    if (entry.group === group || entry.builds_on.some((id) => members.has(id))) members.set(entry.id, entry);
+  }
+  return [...members.values()];
+}
+
+async function discardGroup(database, group) {
+  const members = await fetchGroup(database, group);
+  const changes = members.reduce((sum, entry) => sum + entry.changes, 0);
+  const lines = { detail: members.map((entry) => `Write ${entry.id}: ${titleOf(entry)}`), changes: 0 };
+  const text = `Their ${count(changes, "change")} are then lost, because nothing else keeps them.`;
+  const question = { database, title: `Discard ${count(members.length, "write")} of ${database}?`, text, content: [linesOf(lines)], yes: "Discard them", danger: true };
+  if (!(await confirmed(question))) return;
+  await decide(`Discarding ${count(members.length, "write")}…`, async () => {
+    if (JSON.stringify(await fetchGroup(database, group)) !== JSON.stringify(members)) throw new Error("Nothing was discarded, because the group has changed meanwhile");
+    const discarded = new Set();
+    for (const { id } of members) {
+      if (discarded.has(id)) continue;
+      const { dependents } = await post(of(database, `held/${id}/discard`), { dependents: true });
+      for (const gone of [id, ...dependents]) discarded.add(gone);
+    }
+    return ["good", `${count(discarded.size, "write was", "writes were")} discarded.`];
+  });
 }
 
 /** A reason is a kind, and perhaps a colon with details. */
@@ -91,19 +144,21 @@ function reasonInWords(reason) {
   return sentence(kind in REASONS ? [REASONS[kind], details].filter(Boolean).join(": ") : reason);
 }
 
-function entryItem(database, { id, changes, tables, writer, position, reason, at }) {
-  const details = Object.assign(el("div"), { hidden: true });
-  const toggler = button("Show both sides", "quiet", () => toggle(database, id, details, toggler));
-  mark(toggler, "aria-expanded", false);
-  const action = (label, className, work) => {
-    const onclick = () => work(database, id).catch((error) => tell("held-result", "bad", describe(error)));
-    return Object.assign(button(label, className, onclick), { ariaLabel: `${label} write ${id}` });
-  };
+function titleOf({ changes, tables, writer, position }) {
   const origin = writer ? `from ${writer}` : `at version ${number(versionOf(position))}`;
-  const title = el("p", "entry-title", `${count(changes, "change")}${tables.length ? ` to ${tables.join(", ")}` : ""}, ${origin}`);
+  return `${count(changes, "change")}${tables.length ? ` to ${tables.join(", ")}` : ""}, ${origin}`;
+}
+
+function entryItem(database, entry, leadsGroup) {
+  const { id, group, reason, at } = entry;
+  const details = Object.assign(el("div", "", el("p", "hint"), el("div")), { hidden: true });
+  const toggler = button("Show both sides", "quiet", () => toggle(id, details, toggler));
+  mark(toggler, "aria-expanded", false);
+  const action = (label, className, work) => Object.assign(onClick(button(label, className), "held-result", work), { ariaLabel: `${label} write ${id}` });
+  const actions = [action("Replay", "", () => replay(database, id)), action("Discard", "quiet", () => discard(database, id))];
+  if (leadsGroup) actions.push(Object.assign(action("Discard the group", "quiet", () => discardGroup(database, group)), { ariaLabel: `Discard the group of write ${id}` }));
   const why = el("p", "hint", `${reasonInWords(reason)} Held as write ${id} since ${dateAndTime(at)}.`);
-  const actions = mayDecide ? [action("Replay", "", replay), action("Discard", "quiet", discard)] : [];
-  return el("li", "", title, why, el("div", "row", toggler, ...actions), details);
+  return el("li", "", el("p", "entry-title", titleOf(entry)), why, el("div", "row", toggler, ...(mayDecide ? actions : [])), details);
 }
 
 /** A row whose button shows one more page. */
@@ -119,7 +174,11 @@ const extra = (key) => PAGE * (pages.get(key) ?? 0);
 
 /** In the node's order, the first of a group is the one that the others build on. */
 function rowsOfGroup(database, [first, ...dependents]) {
-  const row = (entry, className) => ({ key: entry.id, className, make: () => entryItem(database, entry) });
+  const row = (entry, className) => {
+    const leadsGroup = entry === first && dependents.length > 0;
+    // The id of an undone commit is reused.
+    return { key: `${entry.id} ${entry.at} ${entry.group} ${leadsGroup}`, className, make: () => entryItem(database, entry, leadsGroup) };
+  };
   const listed = dependents.slice(0, extra(first.id));
   const left = dependents.length - listed.length;
   const more = left ? [moreRow(first.id, "dependent", `Show what builds on it (${number(left)}${listed.length ? " left" : ""})`)] : [];
@@ -127,7 +186,7 @@ function rowsOfGroup(database, [first, ...dependents]) {
 }
 
 function summary(held, groups) {
-  if (!held.length) return "Nothing is held. A write that a copy has to undo, or cannot apply, waits here until you decide.";
+  if (!held.length) return "Nothing is held at this node. A write that a copy has to undo, or cannot apply, waits here until you decide.";
   const causes = groups.length < held.length ? `, in ${count(groups.length, "group")} of writes that build on each other` : "";
   return `${count(held.length, "write is", "writes are")} held${causes}. Clients do not see ${held.length > 1 ? "them" : "it"}.`;
 }
@@ -151,12 +210,14 @@ function draw({ database }) {
     mark(item, "class", className);
     if (label) say(item.firstChild, label);
   });
+  showPanels(database);
   say(by("held-summary"), summary(value.held, groups));
   show(by("bulk"), mayDecide && value.held.length);
 }
 
 function reset() {
   pages.clear();
+  panels.clear();
   list(by("held"), [], String);
   show(by("bulk"), false);
   showNotes("held-remaining", []);
@@ -176,8 +237,8 @@ function replayAll(database, isDryRun) {
   });
 }
 
-onClick("dry-run", () => replayAll(shown, true));
-onClick("replay-all", async () => {
+onClick(by("dry-run"), "held-result", () => replayAll(shown, true));
+onClick(by("replay-all"), "held-result", async () => {
   const database = shown;
   const text = "Each write that fits the current rows becomes a new commit, in the original order. The others stay held.";
   if (await confirmed({ title: `Replay the held writes of ${database}?`, text, yes: "Replay them" })) await replayAll(database, false);

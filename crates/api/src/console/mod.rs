@@ -4,12 +4,13 @@
 //! | --- | --- |
 //! | `index.html`, `console.css`, `theme.js` | the markup of all views, and their looks, dark and light |
 //! | `app.js`, `address.js` | the loop that asks and draws; the address of each view |
-//! | `api.js`, `actions.js`, `dom.js`, `format.js` | requests; questions and results; elements; numbers and times |
+//! | `api.js`, `actions.js`, `dom.js` | requests; questions and results; elements |
+//! | `live.js`, `format.js`, `values.js` | answers that follow the database; numbers and times; cells |
 //! | `topology.js`, `findings.js`, `states.js` | the nodes and what is wrong, in one form for all presets |
 //! | `overview.js`, `picture.js`, `events.js`, `chart.js` | Overview |
 //! | `nodes.js`, `replication.js` | Nodes |
 //! | `databases.js` | Databases |
-//! | `tables.js`, `rows.js`, `query.js`, `grid.js`, `statements.js`, `locks.js` | Data |
+//! | `tables.js`, `rows.js`, `filter.js`, `query.js`, `grid.js`, `statements.js`, `locks.js` | Data |
 //! | `held.js`, `sides.js`, `conflicts.js` | Held writes and conflicts |
 //! | `backups.js`, `restore.js` | Backups |
 //!
@@ -60,10 +61,12 @@ const FILES: &[File] = &[
     ("databases.js", SCRIPT, include_bytes!("databases.js")),
     ("dom.js", SCRIPT, include_bytes!("dom.js")),
     ("events.js", SCRIPT, include_bytes!("events.js")),
+    ("filter.js", SCRIPT, include_bytes!("filter.js")),
     ("findings.js", SCRIPT, include_bytes!("findings.js")),
     ("format.js", SCRIPT, include_bytes!("format.js")),
     ("grid.js", SCRIPT, include_bytes!("grid.js")),
     ("held.js", SCRIPT, include_bytes!("held.js")),
+    ("live.js", SCRIPT, include_bytes!("live.js")),
     ("locks.js", SCRIPT, include_bytes!("locks.js")),
     ("nodes.js", SCRIPT, include_bytes!("nodes.js")),
     ("overview.js", SCRIPT, include_bytes!("overview.js")),
@@ -78,6 +81,7 @@ const FILES: &[File] = &[
     ("tables.js", SCRIPT, include_bytes!("tables.js")),
     ("theme.js", SCRIPT, include_bytes!("theme.js")),
     ("topology.js", SCRIPT, include_bytes!("topology.js")),
+    ("values.js", SCRIPT, include_bytes!("values.js")),
 ];
 
 /// The page itself, or one of its files; an empty name is the page.

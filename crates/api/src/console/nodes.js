@@ -1,22 +1,14 @@
 // The list of nodes. Roles and states come from the topology, and all else from what each node says of itself.
 
-import { Cached, ask } from "./api.js";
 import { describe } from "./actions.js";
 import { by, say, showNotes, showRows } from "./dom.js";
 import { bytes, span } from "./format.js";
 import { showReplication } from "./replication.js";
 import { bystander, nodesIn } from "./topology.js";
 
-const REFRESH = 5000;
 const EXPIRES_SOON = 14 * 86_400_000;
 const LOW_DISK = 0.1;
 const UNKNOWN = "–";
-
-const described = new Cached();
-
-async function load({ name, mayWatch }) {
-  if (mayWatch) await described.refresh(name, REFRESH, () => ask(`/v1/nodes?${new URLSearchParams({ database: name })}`));
-}
 
 /** Each node with its entry of `GET /v1/nodes`, if there is one. */
 function allNodes({ topology, cluster, status }, entries) {
@@ -76,16 +68,16 @@ function noteOn({ name, here, level, entry }) {
 }
 
 function draw(seen) {
-  const { value, error } = described.get(seen.name);
-  const nodes = allNodes(seen, value?.nodes ?? []);
+  const { peers, peersError } = seen;
+  const nodes = allNodes(seen, peers ?? []);
   say(by("nodes-title"), seen.name ? `Nodes, with their roles for ${seen.name}` : "Nodes");
   showRows("nodes", nodes.map((node) => row(node, seen)));
   showNotes("nodes-notes", [
     !seen.mayWatch && "To see the nodes' disks, memory and certificates, you need a token with the scope `*:monitor` or `*:read`.",
-    error && { text: describe(error), level: "bad" },
-    ...(value ? nodes.map(noteOn) : []),
+    peersError && { text: describe(peersError), level: "bad" },
+    ...(peers ? nodes.map(noteOn) : []),
   ]);
   showReplication(seen);
 }
 
-export const nodes = { element: "view-nodes", title: "Nodes", load, draw };
+export const nodes = { element: "view-nodes", title: "Nodes", draw };

@@ -2,7 +2,7 @@
 
 import { addressOf } from "./address.js";
 import { Refusal, ask, of } from "./api.js";
-import { Chart, LONGEST, spanOf } from "./chart.js";
+import { Chart, GAP, LONGEST, spanOf } from "./chart.js";
 import { by, el, link, list, mark, prose, redraw, say, show } from "./dom.js";
 import { showEvents } from "./events.js";
 import { ago, count, number, span } from "./format.js";
@@ -18,20 +18,22 @@ const LINKS = {
 
 const rate = (value) => number(Math.round(value * 10) / 10);
 const ms = (us) => (us === null ? null : us / 1000);
-const rateChart = (title, take) => new Chart({ title, series: [{ name: "{} per second", take }], format: rate, least: 10 });
+const rateChart = (title, take, name = "{} per second") => new Chart({ title, series: [{ name, take }], format: rate, least: 10 });
 const latencyChart = (title, prefix) => new Chart({ title, log: true, format: span, series: [
   { name: "median {}", take: (sample) => ms(sample[`${prefix}p50_us`]) }, { name: "99th percentile {}", take: (sample) => ms(sample[`${prefix}p99_us`]) }] });
 /** A copy that has never reached its source counts its age from 1970. */
 const knownAge = ({ at, stale_ms }) => (stale_ms < at / 2 ? stale_ms : null);
 
-const READS = [rateChart("Reads", (sample) => sample.reads), latencyChart("Read latency", "read_")];
+const READS = [rateChart("Reads at this node only", (sample) => sample.reads), latencyChart("Read latency at this node", "read_")];
+const AGE = new Chart({ title: "Age of this copy", series: [{ name: "at most {}", take: knownAge }], format: span, least: 100 });
 const CHARTS = {
   writer: [...READS, rateChart("Writes committed", (sample) => sample.commits), latencyChart("Write latency", "")],
-  reader: [...READS, rateChart("Writes applied", (sample) => sample.applied),
-    new Chart({ title: "Age of this copy", series: [{ name: "at most {}", take: knownAge }], format: span, least: 100 })],
+  reader: [...READS, rateChart("Writes applied", (sample) => sample.applied), AGE],
+  mirror: [...READS, rateChart("Commits mirrored", (sample) => sample.applied, "{} per second, each of 1 or more transactions"), AGE],
 };
 
-const history = { database: null, samples: [] };
+/** `starts` has the times at which the node's process has started, as far as this page has seen them. */
+const history = { database: null, samples: [], starts: [] };
 
 async function load({ database }) {
   if (history.database !== database?.name) Object.assign(history, { database: database?.name, samples: [] });
@@ -40,9 +42,11 @@ async function load({ database }) {
     if (!(error instanceof Refusal) || error.status === 401) throw error;
     return { rows: [] };
   });
+  if (answer.started && answer.started !== history.starts.at(-1)) history.starts.push(answer.started);
   for (const row of answer.rows) {
     const sample = Object.fromEntries(answer.columns.map((column, i) => [column, row[i]]));
-    sample.applied = Math.max(0, sample.version - (history.samples.at(-1) ?? sample).version);
+    const previous = history.samples.at(-1);
+    sample.applied = sample.at - previous?.at <= GAP ? Math.max(0, sample.version - previous.version) : null;
     history.samples.push(sample);
   }
   const last = history.samples.at(-1)?.at;
@@ -51,7 +55,7 @@ async function load({ database }) {
 
 /** What "all is well" rests on. */
 function evidence({ status, cluster, database, topology }) {
-  if (cluster) return "No node of the cluster reports a problem.";
+  if (cluster) return `No node of the cluster reports a problem.${database?.role === "reader" ? " Only the leader knows of read replicas." : ""}`;
   const others = nodesIn(topology).filter(({ here, level }) => !here && level === "good").length;
   const unseen = database?.writers_digest && !database.writers ? " Only its writer knows about the queue and the other writers." : "";
   const scope = status.cluster ? " Your token does not show the rest of the cluster." : unseen;
@@ -73,7 +77,7 @@ function showVerdict(seen) {
   say(by("verdict-title"), title);
   say(by("verdict-text"), findings.length > 1 ? count(findings.length, "finding") : findings.length ? "" : evidence(seen));
   // The texts change with every count in them, and the link must keep the focus.
-  const shown = findings.slice(0, MAX_FINDINGS).map((finding, i) => ({ finding, href: addressOf(finding.view, finding.database ?? name), i }));
+  const shown = findings.slice(0, MAX_FINDINGS).map((finding, i) => ({ finding, href: finding.href ?? addressOf(finding.view, finding.database ?? name), i }));
   const make = ({ finding, href }) => el("li", "", el("div"), link(LINKS[finding.view], href));
   list(by("findings"), shown, ({ href, i }) => `${i} ${href}`, make, (item, { finding }) => {
     mark(item, "class", finding.level);
@@ -90,15 +94,16 @@ function draw(seen) {
   const { database, name, now } = seen;
   const samples = history.database === database?.name ? history.samples : [];
   showVerdict(seen);
-  say(by("picture-title"), name ? `Copies of ${name}` : "Nodes");
+  say(by("picture-title"), database || seen.isElsewhere ? `Copies of ${name}` : "Nodes");
   say(by("picture-facts"), database ? lastCheck(database, now) : "");
   drawPicture(by("picture"), seen.topology);
-  showEvents(samples, seen);
+  showEvents(samples, history.starts.filter((at) => now - at < LONGEST), seen);
   show(by("charts-card"), database);
   if (!database) return;
-  redraw(by("charts"), database.role, (role) => CHARTS[role].map((chart) => chart.figure));
+  const kind = database.mirror && database.role === "writer" ? "mirror" : database.role;
+  redraw(by("charts"), kind, () => CHARTS[kind].map((chart) => chart.figure));
   const end = samples.at(-1)?.at > now - 3000 ? samples.at(-1).at : now;
-  for (const chart of CHARTS[database.role]) chart.draw(samples, end, spanOf(samples, end));
+  for (const chart of CHARTS[kind]) chart.draw(samples, end, spanOf(samples, end));
 }
 
 export const overview = { element: "view-overview", title: "Overview", load, draw };

@@ -4,13 +4,15 @@ import { describe, tell } from "./actions.js";
 import { query } from "./api.js";
 import { button, by, el, enable, isEnabled, list, say, show } from "./dom.js";
 import { count, number, span, staleness, versionOf } from "./format.js";
-import { drawGrid } from "./grid.js";
+import { gridOf } from "./grid.js";
 
 const HISTORY_KEY = "syncline-sql";
 const MAX_HISTORY = 30;
 const MAX_KEPT_CHARACTERS = 20_000;
 
 let database;
+/** The version at which the rows that are shown were read. */
+let version;
 
 /** A statement may contain values, so the history does not outlive the tab. */
 const history = () => JSON.parse(sessionStorage.getItem(HISTORY_KEY) ?? "[]");
@@ -32,10 +34,10 @@ function showHistory() {
 
 function showResult(result) {
   const { columns, rows, more, position, took_ms } = result;
-  drawGrid(by("query-result"), result);
+  by("query-result").replaceChildren(...gridOf(result));
   show(by("query-box"), columns.length);
-  const version = position ? ` at version ${number(versionOf(position))}` : "";
-  return `${count(rows.length, "row")}${version}, in ${span(took_ms)}.${more ? " There are more: raise the limit, or narrow the query." : ""}${staleness(result)}`;
+  version = position && versionOf(position);
+  return `${count(rows.length, "row")}${version ? ` at version ${number(version)}` : ""}, in ${span(took_ms)}.${more ? " There are more: raise the limit, or narrow the query." : ""}${staleness(result)}`;
 }
 
 /** Each row of EXPLAIN QUERY PLAN has its id, its parent's id, a cost, and a text. */
@@ -47,7 +49,8 @@ function showPlan({ rows }) {
 }
 
 function clear() {
-  for (const id of ["query-box", "plan", "query-error"]) show(by(id), false);
+  for (const id of ["query-box", "plan", "query-error", "query-old"]) show(by(id), false);
+  version = null;
   say(by("query-said"), "");
 }
 
@@ -59,7 +62,7 @@ async function run(prefix, limit, showAnswer) {
   say(by("query-said"), "Running…");
   remember(sql);
   try {
-    const answer = await query(asked, prefix + sql, limit);
+    const answer = await query({ database: asked, sql: prefix + sql, rows: limit });
     if (asked === database) say(by("query-said"), showAnswer(answer));
   } catch (error) {
     clear();
@@ -68,9 +71,12 @@ async function run(prefix, limit, showAnswer) {
   enable(by("run"), true);
 }
 
-function draw({ name }) {
+/** A statement runs only when the operator says so, because it may be costly. */
+function draw({ database: { name, position } }) {
   if (name !== database) clear();
   database = name;
+  const isOld = version && BigInt(versionOf(position)) > BigInt(version);
+  tell("query-old", "warn", isOld ? "The database has changed since these rows were read. Run the statement again to see the current ones." : "");
   say(by("query-title"), `Read ${name} with SQL`);
 }
 

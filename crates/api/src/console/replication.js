@@ -49,12 +49,12 @@ function showQueue(queue) {
   ]);
 }
 
-function mirrorNotes({ source, is_open, lag_ms, scans, wal_bytes, excluded, lease_error, large_values }) {
+function mirrorNotes({ source, lag_ms, scans, wal_bytes, excluded, lease_error, large_values }) {
   const lag = lag_ms === null ? "has not caught up since its start" : `is at most ${span(Math.max(lag_ms, 1))} behind`;
   const wholeReads = Object.values(scans).reduce((sum, times) => sum + times, 0);
   const large = large_values.map(({ table, updates, bytes: size }) => `${table} (${count(updates, "time")}, ${bytes(size)})`);
   return [
-    `This node mirrors \`${source}\`, and ${lag}. The file is ${is_open ? "open" : "closed"} here, and its WAL has ${bytes(wal_bytes)}.`,
+    `This node mirrors \`${source}\`, and ${lag}. The file's WAL takes ${bytes(wal_bytes)}.`,
     `Since its start, the mirror has read the whole file ${count(wholeReads, "time")}.`,
     lease_error && `The mirror keeps the file open, because it cannot take a file lease: ${lease_error}.`,
     large.length && `Large values were stored again in ${large.join(", ")}. Raise \`mirror.every\` to store them less often.`,
@@ -68,7 +68,7 @@ function applicationNotes({ application: { node, is_running, starts, holds, held
   if (!is_running) return [{ text: `The command is to run at ${node}, but accepts no connections yet.`, level: "warn" }];
   return [
     `The command runs at ${node}, which has started it ${count(starts, "time")}.`,
-    holds ? `Its answers were held ${count(holds, "time")} until their commits were safe, lately for ${span(held_ms)}.` : "No answer has had to wait.",
+    holds ? `Its answers have waited for replication ${count(holds, "time")}, lately for ${span(held_ms)}.` : "No answer has had to wait.",
   ];
 }
 

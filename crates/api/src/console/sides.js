@@ -1,21 +1,13 @@
-// Both sides of a held write: what a held transaction saw and wrote, beside the rows as they are now.
+// Both sides of a held write: what a held transaction saw and wrote, beside the rows as they are now and after a replay.
 
-import { el, heading, scrolling } from "./dom.js";
+import { button, el, heading, scrolling } from "./dom.js";
 import { count } from "./format.js";
+import { showValue, typedValue } from "./values.js";
 
-const ROWS_SHOWN = 20;
-const CHARACTERS_SHOWN = 200;
+const PAGE = 20;
 const VERBS = { insert: "Insert into", update: "Update", delete: "Delete from" };
 
 const same = (a, b) => a.type === b.type && a.value === b.value && a.base64 === b.base64;
-
-/** A typed value as text. Texts are quoted, because "1" is not 1. */
-function literal({ type, value, base64 }) {
-  if (type === "null") return "NULL";
-  if (type === "blob") return `blob of ${count(atob(base64).length, "byte")}`;
-  if (type !== "text") return String(value);
-  return JSON.stringify(value.slice(0, CHARACTERS_SHOWN)) + (value.length > CHARACTERS_SHOWN ? "…" : "");
-}
 
 /** Whether both rows have the column, with different values. */
 const differs = (a, b, column) => Boolean(a?.[column] && b?.[column]) && !same(a[column], b[column]);
@@ -42,33 +34,45 @@ function withFindings(changes) {
   });
 }
 
-function cell({ row, isMarked }, column) {
+/** A side is marked where it differs from `base`, and in its `clashing` columns. */
+function cell({ title, row, base, clashing = [] }, column) {
   if (!row[column]) return el("td", "null", "no column");
-  const text = literal(row[column]);
-  return el("td", "", isMarked(column) ? el("mark", "", text) : text);
+  const other = differs(base, row, column) ? typedValue(base[column]) : undefined;
+  const parts = showValue(typedValue(row[column]), { other, isQuoted: true, title: `${title}: ${column}` });
+  return el("td", other || clashing.includes(column) ? "differs" : "", ...parts);
 }
 
 /** One change as a table, with a line for each column. */
-function comparison({ table, op, old, new: held, current, clashes, isFirst, findings }) {
-  const clashing = clashes.flatMap(({ columns }) => columns);
+function comparison({ table, op, old, new: held, current, result, clashes, isFirst, findings }) {
   const sides = [
-    { title: "Before the write", row: old, isMarked: () => false },
-    { title: "The held write", row: held, isMarked: (column) => differs(old ?? current, held, column) || clashing.includes(column) },
-    { title: "The row now", row: current, isMarked: (column) => isFirst && differs(old ?? held, current, column) },
-    ...clashes.map(({ columns, row }) => ({ title: "The row in its way", row, isMarked: (column) => columns.includes(column) })),
+    { title: "Before the write", row: old },
+    { title: "The held write", row: held, base: old ?? current, clashing: clashes.flatMap(({ columns }) => columns) },
+    { title: "The row now", row: current, base: isFirst ? old ?? held : null },
+    ...clashes.map(({ columns, row }) => ({ title: "The row in its way", row, clashing: columns })),
+    { title: "After the replay", row: result, base: current },
   ].filter(({ row }) => row);
   const columns = [...new Set(sides.flatMap(({ row }) => Object.keys(row)))];
   const head = el("tr", "", heading("col", "Column"), ...sides.map(({ title }) => heading("col", title)));
   const body = columns.map((column) => el("tr", "", heading("row", column), ...sides.map((side) => cell(side, column))));
   const title = `${VERBS[op]} ${table}`;
   const box = scrolling(title, el("table", "grid", el("thead", "", head), el("tbody", "", ...body)));
-  return el("div", "sides", el("p", "", el("strong", "", `${title}. `), findings.join(" ")), box);
+  const notes = result === null ? [...findings, "After the replay, no row has this key."] : findings;
+  return el("div", "sides", el("p", "", el("strong", "", `${title}. `), notes.join(" ")), box);
+}
+
+/** A page of tables, and a button that puts the next page in its own place. */
+function pageOf(changes) {
+  const tables = changes.slice(0, PAGE).map(comparison);
+  if (changes.length <= PAGE) return tables;
+  const more = button(`Show more (${count(changes.length - PAGE, "row")} left)`, "quiet more", () => {
+    const next = pageOf(changes.slice(PAGE));
+    more.replaceWith(...next);
+    next[0].querySelector(".scroll").focus();
+  });
+  return [...tables, more];
 }
 
 /** A table for each change, first for those that meet other rows than their writer saw. */
 export function bothSides(changes) {
-  const all = withFindings(changes).sort((a, b) => Boolean(b.findings.length) - Boolean(a.findings.length));
-  const tables = all.slice(0, ROWS_SHOWN).map(comparison);
-  const omitted = all.length - tables.length;
-  return omitted ? [...tables, el("p", "hint", `And ${count(omitted, "more row")}.`)] : tables;
+  return pageOf(withFindings(changes).sort((a, b) => Boolean(b.findings.length) - Boolean(a.findings.length)));
 }

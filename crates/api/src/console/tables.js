@@ -1,21 +1,20 @@
 // The tables of a database with their sizes, how they compare with the writer's, and the check of all rows.
 
-import { CHANGED, describe, onClick, perform, tell } from "./actions.js";
-import { addressOf } from "./address.js";
-import { Cached, ask, of, post } from "./api.js";
-import { by, say, show, showNotes, showRows } from "./dom.js";
+import { describe, onClick, perform, tell } from "./actions.js";
+import { addressOf, setOptions } from "./address.js";
+import { ask, of, post } from "./api.js";
+import { by, say, setValue, show, showNotes, showRows } from "./dom.js";
 import { ago, bytes, count, number, versionOf } from "./format.js";
+import { Live } from "./live.js";
 
 const MAX_TABLES = 200;
+/** Measuring reads every page. */
+export const MEASURE_EVERY = 20_000;
 
-/** Measuring reads every page, so the sizes are those of the moment when the view was opened. */
-const measured = new Cached();
-const keyOf = ({ name, tables }) => JSON.stringify([name, Object.keys(tables)]);
+const measured = new Live(MEASURE_EVERY);
 let shown;
 
-function load({ database, may }) {
-  if (may("read")) return measured.refresh(keyOf(database), Infinity, () => ask(of(database.name, "tables")));
-}
+const measure = ({ name, tables, position }) => measured.get(JSON.stringify([name, Object.keys(tables)]), position, () => ask(of(name, "tables")));
 
 export const sizeOf = (objects) => (objects.some((one) => one.bytes === null) ? "–" : bytes(objects.reduce((sum, one) => sum + one.bytes, 0)));
 
@@ -27,15 +26,14 @@ function compared(name, comparison) {
   return { text: !table.there ? "✗ the writer has no such table" : !table.here ? "✗ missing here" : "✗ different", level: "bad" };
 }
 
-function rowsOf({ database, comparison, may }, objects) {
+function rowsOf({ database, comparison, may }, objects, search) {
   const byTable = Map.groupBy(objects, ({ table }) => table);
   const names = new Set([...byTable.keys(), ...Object.keys(database.tables), ...Object.keys(comparison?.tables ?? {})]);
-  const search = by("tables-search").value.trim().toLowerCase();
-  return [...names].filter((name) => name.toLowerCase().includes(search)).sort().map((name) => {
+  return [...names].filter((name) => name.toLowerCase().includes(search.trim().toLowerCase())).sort().map((name) => {
     const parts = byTable.get(name) ?? [];
     const [own, indexes] = [parts.filter(({ type }) => type !== "index"), parts.filter(({ type }) => type === "index")];
     const rows = Object.hasOwn(database.tables, name) ? number(database.tables[name].rows) : "–";
-    const title = { text: name, href: may("read") ? addressOf("data", database.name, name) : undefined };
+    const title = { text: name, href: may("read") ? addressOf("data", database.name, { table: name }) : undefined };
     return { key: name, cells: [title, own[0]?.type ?? "table", rows, own.length ? sizeOf(own) : "–", indexes.length ? sizeOf(indexes) : "", compared(name, comparison)] };
   });
 }
@@ -65,13 +63,15 @@ function draw(seen) {
   const { database } = seen;
   if (shown?.name !== database.name) tell("verified");
   shown = database;
-  const { value, error } = measured.get(keyOf(database));
-  const rows = rowsOf(seen, value?.objects ?? []);
+  const { value, error } = seen.may("read") ? measure(database) : {};
+  const { search = "" } = seen.address.options;
+  const rows = rowsOf(seen, value?.objects ?? [], search);
+  setValue(by("tables-search"), search);
   say(by("tables-title"), `Tables of ${database.name}`);
   say(by("tables-compared"), database.role === "reader" ? "Compared with the writer" : "");
   showRows("tables", rows.slice(0, MAX_TABLES));
   showNotes("tables-notes", [
-    !rows.length && (by("tables-search").value ? "No table has such a name." : database.state === "loading" ? "This copy is still loading." : "There is no table yet."),
+    !rows.length && (search ? "No table has such a name." : database.state === "loading" ? "This copy is still loading." : "There is no table yet."),
     rows.length > MAX_TABLES && `And ${count(rows.length - MAX_TABLES, "more table")}. Search for a name to find one.`,
     value?.objects.some(({ name, bytes: size }) => size === null && Object.hasOwn(database.tables, name)) && "Open a table to measure a size that is missing here.",
     error && { text: describe(error), level: "bad" },
@@ -89,7 +89,7 @@ async function verify({ name, mirror }) {
   return ["bad", `Rows of ${name} differ at version ${version}: ${findings.join("; ")}.${next}`];
 }
 
-onClick("verify", () => perform("verified", "Reading every stored row…", () => verify(shown)));
-by("tables-search").oninput = () => dispatchEvent(new Event(CHANGED));
+onClick(by("verify"), "verified", () => perform("verified", "Reading every stored row…", () => verify(shown)));
+by("tables-search").oninput = () => setOptions({ search: by("tables-search").value });
 
-export const tables = { element: "view-data", title: "Tables", needsCopy: true, load, draw, enter: () => measured.expire() };
+export const tables = { element: "view-data", title: "Tables", needsCopy: true, draw, enter: () => measured.forget() };

@@ -111,16 +111,35 @@ function withSource(seen, leader) {
   const command = commandOf(seen);
   if (!command?.isKnown) return leader.here && seen.database ? withFile(seen.database, leader) : leader;
   const { node: at, is_running, holds, held_ms } = command.application;
-  const waits = holds ? `answers held ${span(held_ms)}` : "no answer held";
+  const waits = holds ? `answers wait ${span(held_ms)}` : "no answer has waited";
   const state = is_running ? ["good", waits] : at ? ["warn", "not listening"] : ["bad", "not running"];
   return thing("file", "application", at ? `at ${at}` : "", ...state, [leader]);
+}
+
+const copyOf = (name, { peers }) => peers?.find(({ facts }) => facts?.name === name)?.facts.copy;
+
+/** Puts each node below the one from which it gets its commits, and returns the items that remain below the leader.
+ *  Only a node itself knows its source, so the others' sources are in `peers`. */
+function chained(items, seen) {
+  const sourceOf = ({ name, here }) => {
+    const source = copyOf(name, seen)?.source;
+    return items.find((other) => (source ? copyOf(other.name, seen)?.member === source : here && other.address && other.address === seen.database?.replication?.source));
+  };
+  // Nodes answer at different moments, so their answers may form a loop.
+  const reaches = (item, wanted) => item === wanted || item.children.some((child) => reaches(child, wanted));
+  const direct = [];
+  for (const item of items) {
+    const source = sourceOf(item);
+    (source && !reaches(item, source) ? source.children : direct).push(item);
+  }
+  return direct;
 }
 
 function ofLeader(seen) {
   const { database } = seen;
   const role = database.mirror ? "mirror" : database.replication && !database.writers ? "leader" : "writer";
   const followers = database.replication?.followers.map((one) => follower(one, database)) ?? [];
-  return withSource(seen, { ...thisNode(seen, role), children: [...followers, ...behindLeader(seen, followers)] });
+  return withSource(seen, { ...thisNode(seen, role), children: chained([...followers, ...behindLeader(seen, followers)], seen) });
 }
 
 function ofFollower(seen) {
@@ -140,11 +159,10 @@ function ofFollower(seen) {
   if (!replication) return source(...heard, [backing(database, [thisNode(seen, "reader")])]);
   const siblings = replication.followers.filter((one) => one.node !== status.node && one.node !== name);
   const others = siblings.map((one) => node(one.node, "follower", "", `shown at ${name}`, { address: one.url }));
-  // In a chain, this node gets its commits from another follower.
-  const relay = others.find((other) => other.address === replication.source);
-  const own = thisNode(seen, "follower");
-  relay?.children.push(own);
-  return source(...heard, relay ? others : [own, ...others]);
+  // A read replica is in no list of followers, but may be this node's source.
+  const relay = seen.peers?.find(({ facts }) => facts?.copy?.member && facts.copy.member === copyOf(status.node, seen)?.source)?.facts;
+  if (relay && ![name, ...others.map((other) => other.name)].includes(relay.name)) others.push(node(relay.name, "follower", "", `shown at ${name}`, { address: relay.address }));
+  return source(...heard, chained([thisNode(seen, "follower"), ...others], seen));
 }
 
 const MEMBER_STATES = {

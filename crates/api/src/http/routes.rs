@@ -132,6 +132,8 @@ pub(crate) enum Route {
     Tables,
     SlowStatements,
     RestorePoints,
+    RestorePoint,
+    BackupActivity,
     VerifyBackup,
     NodeShow,
     NodeList,
@@ -181,7 +183,8 @@ impl Route {
             LockEnd | TransactionEnd | HeldList | HeldShow | HeldSql | HeldReplay
             | HeldReplayAll | HeldResolve | HeldDiscard | ConflictList | ConflictShow
             | ConflictResolve | Verify | Promote | Resolve | RemoveFollower | History | Compare
-            | Query | Tables | SlowStatements | RestorePoints | VerifyBackup => ServedBy::OwnCopy,
+            | Query | Tables | SlowStatements | RestorePoints | RestorePoint | BackupActivity
+            | VerifyBackup => ServedBy::OwnCopy,
             Health | Ready | Version | Greeting | Socket | Queue | Transaction | Metrics
             | Status | Channel | Tunnel | ClusterStatus | ClusterChange | Console
             | DatabaseList | DatabaseShow | DatabaseCreate | DatabaseDrop | DatabaseUndrop
@@ -329,6 +332,8 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(OPERATORS, Get,     "/v1/databases/{db}/tables",              Route::Tables,       READ),
     row(OPERATORS, Get,     "/v1/databases/{db}/statements",          Route::SlowStatements, READ),
     row(OPERATORS, Get,     "/v1/databases/{db}/restore-points",      Route::RestorePoints, ADMIN),
+    row(OPERATORS, Get,     "/v1/databases/{db}/restore-points/find", Route::RestorePoint, ADMIN),
+    row(OPERATORS, Get,     "/v1/databases/{db}/restore-points/activity", Route::BackupActivity, ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/restore-points/verify", Route::VerifyBackup, ADMIN),
     row(OPERATORS, Get,     "/v1/nodes",                              Route::NodeList,     WATCH),
     row(CLIENTS,   Get,     "/v1/node",                               Route::NodeShow,     WATCH),

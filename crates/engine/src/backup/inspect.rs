@@ -6,7 +6,9 @@
 use std::path::{Path, absolute};
 
 use serde::Serialize;
+use syncline_backup::activity::{Activity, RestorePoint};
 use syncline_backup::origin::Progress;
+use syncline_backup::restore::Moment;
 use syncline_backup::{Archive, Catalog, Place, Verification, verify};
 use syncline_base::change::{Timestamp, Version};
 use syncline_base::codes;
@@ -142,13 +144,32 @@ impl Database {
         Some(points)
     }
 
-    /// Does what `syncline backup verify` does, and remembers the result. Blocks, and needs room for one copy.
-    pub fn verify_backup(&self, progress: Progress<'_>) -> Result<BackupCheck> {
-        let options = self.options().backup.as_ref().ok_or_else(|| {
+    fn backup_options(&self) -> Result<&BackupOptions> {
+        self.options().backup.as_ref().ok_or_else(|| {
             let message = format!("this node has no backup settings for {}", self.options().name);
             Error::invalid(codes::BACKUP_EMPTY, message)
                 .hint("set backup.to in the configuration of every node")
-        })?;
+        })
+    }
+
+    /// What `syncline restore` would find for `moment`. Blocks on the backup's store.
+    pub fn restore_point(&self, moment: Moment) -> Result<RestorePoint> {
+        // A restore would give the newest state, with the mistake that it is meant to undo.
+        if matches!(moment, Moment::At(time) if time > self.shared().now()) {
+            return Err(Error::invalid(codes::MOMENT_UNAVAILABLE, "this time is in the future")
+                .hint("give the time in UTC"));
+        }
+        load(self.backup_options()?, None)?.0.describe(moment)
+    }
+
+    /// Blocks on the backup's store.
+    pub fn backup_activity(&self) -> Result<Activity> {
+        Ok(load(self.backup_options()?, None)?.0.activity())
+    }
+
+    /// Does what `syncline backup verify` does, and remembers the result. Blocks, and needs room for one copy.
+    pub fn verify_backup(&self, progress: Progress<'_>) -> Result<BackupCheck> {
+        let options = self.backup_options()?;
         let found = match load(options, self.stored_version()) {
             Ok((mut catalog, missing)) => {
                 let found = verify(&mut catalog, &self.scratch_folder()?, progress)?;

@@ -41,7 +41,7 @@ use crate::backup::recover_as_candidate;
 use crate::database::Database;
 use crate::database::verdict::Finding;
 use crate::leader::own_disk_leader::OwnDiskLeader;
-use crate::leader::promote::{SEAL_TIMEOUT, take_replica};
+use crate::leader::promote::{FOREIGN_ROWS, SEAL_TIMEOUT, find_foreign_rows, take_replica};
 use crate::leader::transitions::{
     HELLO_TIMEOUT, ask, ask_one, follow, seal, start_writer, stop_leading, while_clients_wait,
 };
@@ -79,6 +79,12 @@ impl Candidacy {
         manager: &Manager,
     ) -> Result<()> {
         let name = &database.options().key();
+
+        // Once the damage is known, `manager::duty` lets the sound members stand first.
+        if database.shared().known_damage().is_none() && find_foreign_rows(database)? {
+            return Err(Error::retry(codes::CANDIDATE_BEHIND, FOREIGN_ROWS)
+                .hint("wait until it has reached a leader and repaired its copy"));
+        }
 
         // Step 1. Asking records nothing, so a refusal up to step 2 leaves the current leader alone.
         let mut ballots = self.canvass(database);

@@ -30,7 +30,7 @@ use syncline_transport::tunnel::PUSHING_SOURCE;
 use super::Database;
 use super::acknowledge::are_followers_at_work;
 use super::preset::Demand;
-use crate::options::{OnTimeout, Role};
+use crate::options::{OnTimeout, Role, leader_wait};
 use crate::state::lock;
 use crate::state::read_promise::RELIED_ON;
 
@@ -360,6 +360,14 @@ impl Database {
         are_followers_at_work(&self.shared().membership.state(), level)
     }
 
+    /// How long a write waits at this node. In a cluster, a follower holds it until a failover is over.
+    fn wait_of_a_write(&self) -> Duration {
+        let channels = self.shared().membership.link.channels.as_ref();
+        let for_leader = channels.filter(|_| self.role() == Role::Reader);
+        let for_leader = for_leader.map(|it| leader_wait(it.lease)).unwrap_or_default();
+        for_leader.max(self.options().limits.busy_timeout)
+    }
+
     /// Without a `timeout`, it waits as long as a write would.
     async fn repeat_until_done<T, F: Future<Output = Attempt<T>>>(
         &self,
@@ -367,7 +375,7 @@ impl Database {
         attempt: impl Fn() -> F,
     ) -> Result<T> {
         let (limits, began) = (&self.options().limits, Instant::now());
-        let mut deadline = began + timeout.unwrap_or(limits.busy_timeout);
+        let mut deadline = began + timeout.unwrap_or_else(|| self.wait_of_a_write());
         let (mut acks, mut positions) = (self.shared().membership.watch_acks(), self.watch());
         loop {
             let left = deadline.saturating_duration_since(Instant::now());

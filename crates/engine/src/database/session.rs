@@ -142,6 +142,12 @@ impl Session {
         self.stream.rights = rights;
     }
 
+    /// From now on its reads count neither as reads nor as slow statements.
+    #[doc(hidden)]
+    pub fn leave_out_of_statistics(&mut self) {
+        self.stream.is_uncounted = true;
+    }
+
     /// From now on its SQL is that of `caller`, and may do no more than `rights`.
     pub fn set_caller(&mut self, rights: Rights, caller: Arc<dyn Caller>) {
         (self.stream.rights, self.stream.caller) = (rights, Some(caller));

@@ -82,6 +82,8 @@ pub(crate) struct Follower {
     pub is_due: bool,
     /// A recount that runs beside the polls, and where it leaves its result.
     recount: Option<(Background, Receiver<Result<VerifyReport>>)>,
+    /// The `data_version` of a `copy_file` when its last recount began.
+    counted_data_version: Option<i64>,
     pub ended: bool,
 }
 
@@ -105,6 +107,7 @@ impl Follower {
             logged_failures: Vec::new(),
             is_due: true,
             recount: None,
+            counted_data_version: None,
             ended: false,
         })
     }
@@ -222,9 +225,35 @@ impl Follower {
                 Err(error) => Err(HealError::Copy(error)),
             };
         }
+        if self.recount.is_none()
+            && let Some(version) = self.uncounted_data_version().map_err(HealError::Copy)?
+        {
+            self.counted_data_version = Some(version);
+            self.recount_beside().map_err(HealError::Copy)?;
+        }
         // After a failed rebuild the check is always due: the copy's own rows may have been the reason for it.
         let is_due = Instant::now() >= self.full_check.due || self.damaged.is_some();
         if is_due { self.check_in_full() } else { Ok(()) }
+    }
+
+    /// Some if another program may have written to the `copy_file` since its last recount began. SQLite changes this
+    /// number only for the commits of other connections. What has happened while the node was down is unknown.
+    fn uncounted_data_version(&self) -> Result<Option<i64>> {
+        let copy_file = self.replica.as_ref().filter(|_| self.shared.options.copy_file.is_some());
+        let Some(replica) = copy_file else { return Ok(None) };
+        let version = replica.store.db().query_i64("PRAGMA data_version", &[])?;
+        Ok(version.filter(|_| version != self.counted_data_version))
+    }
+
+    /// Whether another program has changed the rows of the `copy_file`. Blocks for a recount, if one is due.
+    pub fn has_foreign_rows(&mut self) -> Result<bool> {
+        let is_unknown = self.recount.is_some() || self.uncounted_data_version()?.is_some();
+        match &mut self.replica {
+            Some(replica) if is_unknown && self.shared.options.copy_file.is_some() => {
+                Ok(!replica.rows_match_digest()?)
+            }
+            _ => Ok(false),
+        }
     }
 
     fn load_first_copy(&mut self) -> Result<(), HealError> {
@@ -310,7 +339,11 @@ impl Follower {
         }
         let loaded = Replica::load(shared, &mut self.replica, source);
         match &loaded {
-            Ok(()) => self.damaged = None,
+            Ok(()) => {
+                self.damaged = None;
+                // The new copy has another connection, whose numbers begin anew.
+                self.counted_data_version = None;
+            }
             Err(HealError::Source(error)) if is_damage(error) => {
                 let (took, every) = (began.elapsed(), shared.options.full_every);
                 self.damaged = Some(RebuildBackoff::new(&standing, took, every, Instant::now()));

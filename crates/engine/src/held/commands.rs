@@ -7,11 +7,13 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::{run_blocking, timer};
 use syncline_protocol::merge::backlog;
+use syncline_protocol::merge::hazard::Consent;
 use syncline_protocol::merge::state::REJECTED;
 use syncline_store::sqlite::Statement;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::list::is_undone;
+use super::overwritten::PreviewHash;
 use super::replay::SuppliedValues;
 use super::resolve::ResolutionScript;
 use super::submission::{LibraryCaller, Operator};
@@ -21,6 +23,15 @@ use crate::write::outline::with_replay_key;
 
 /// How often a wait checks the list. Undone commits come and go without a new position, so there is no event for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What an operator may add to the replay of one entry.
+#[derive(Default)]
+pub struct ReplayRequest {
+    pub values: SuppliedValues,
+    pub is_forced: bool,
+    /// The replay is refused if a value that it would overwrite, or a hazard, has changed since this preview.
+    pub preview: Option<PreviewHash>,
+}
 
 impl Database {
     /// What is held. Blocks on storage.
@@ -76,25 +87,26 @@ impl Database {
     /// Applies a held commit again as a new one, at the writer, and forgets it; or refuses with what is
     /// in its way (`REPLAY_CONFLICT`), nothing done.
     pub async fn held_replay(&self, id: i64) -> Result<Position> {
-        Ok(self.replay_entry(id, SuppliedValues::new(), false, &LibraryCaller).await?.0)
+        Ok(self.replay_entry(id, ReplayRequest::default(), &LibraryCaller).await?.0)
     }
 
     /// Replays an entry as `syncline held replay --force` does. The replay writes to whichever row has the key now, even
     /// if the entry's writer saw another row or other values.
     pub async fn held_replay_forced(&self, id: i64) -> Result<Position> {
-        Ok(self.replay_entry(id, SuppliedValues::new(), true, &LibraryCaller).await?.0)
+        let request = ReplayRequest { is_forced: true, ..ReplayRequest::default() };
+        Ok(self.replay_entry(id, request, &LibraryCaller).await?.0)
     }
 
     /// Returns the new position, and a sentence for each hazard that the replay has accepted.
     pub async fn replay_entry(
         &self,
         id: i64,
-        values: SuppliedValues,
-        is_forced: bool,
+        ReplayRequest { values, is_forced, preview }: ReplayRequest,
         operator: &dyn Operator,
     ) -> Result<(Position, Vec<String>)> {
+        let consent = Consent { is_single: true, is_forced };
         if !is_undone(id) {
-            return self.replay_rejected(id, values, is_forced).await;
+            return self.replay_rejected(id, values, consent, preview).await;
         }
         if !values.is_empty() {
             let message = format!("{id} is an undone commit, whose values have no column names");
@@ -102,7 +114,7 @@ impl Database {
                 "add the values to the output of `syncline held show URL ID --sql`, and pass it to `syncline held resolve`",
             ));
         }
-        self.replay_undone(id, is_forced, operator).await
+        self.replay_undone(id, consent, preview, operator).await
     }
 
     /// Commits `statements` in place of an entry. Returns once that is as safe as a client's write.

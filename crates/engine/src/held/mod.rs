@@ -17,6 +17,7 @@
 //! | --- | --- |
 //! | `commands` | what operators call |
 //! | `list`, `rows`, `hazards`, `sql` | reading entries |
+//! | `overwritten` | refusing a replay whose rows are no longer those that its operator has seen |
 //! | `resolve`, `bulk` | other statements in an entry's place; replaying all entries |
 //! | `undone`, `submission`, `bulk_undone` | how undone commits depend on each other; deciding one; one after another |
 //! | `decision`, `replay` | deciding a rejected transaction |
@@ -25,10 +26,11 @@
 
 pub(super) mod bulk;
 mod bulk_undone;
-mod commands;
+pub(super) mod commands;
 mod decision;
 mod hazards;
 pub(super) mod list;
+pub(super) mod overwritten;
 pub(super) mod replay;
 mod resolve;
 pub(super) mod rows;

@@ -17,6 +17,8 @@ use syncline_store::sqlite::SqliteStore;
 use tokio::sync::oneshot;
 
 use super::decision::{ignore_loss, lost_to_write};
+use super::overwritten::{PreviewHash, ensure_same_values, ensure_same_whole_rows};
+use super::rows::add_groups;
 use crate::database::Database;
 use crate::database::held::unknown;
 use crate::state::commit_kind::CommitKind;
@@ -36,6 +38,7 @@ pub type SuppliedValues = BTreeMap<String, Value>;
 pub(super) struct ReplayTerms {
     supplied: Arc<[Supplied]>,
     consent: Consent,
+    preview: Option<PreviewHash>,
 }
 
 pub(super) enum Attempt<T> {
@@ -89,6 +92,19 @@ impl ReplayTerms {
         let Some(plan) = planner.plan(store, id, &self.supplied)? else {
             return Ok(Attempt::Closed);
         };
+        if let Some(preview) = self.preview {
+            let Rejected { mut batch, .. } =
+                state::load(store, REJECTED, id as u64)?.expect("the entry has a plan");
+            add_groups(&mut batch, submitter.rules);
+            store.with_lookup(|lookup| {
+                if self.consent.is_forced {
+                    ensure_same_whole_rows(lookup, &batch, preview.rows.whole)
+                } else {
+                    ensure_same_values(lookup, &batch, preview.rows.overwritten)
+                }
+            })?;
+            preview.ensure_same_hazards(&plan.hazards)?;
+        }
         if let Some(hazard) = plan.obstacle(self.consent) {
             return Ok(refusal_for(hazard, &plan, self.consent));
         }
@@ -134,10 +150,11 @@ impl Database {
         &self,
         id: i64,
         values: SuppliedValues,
-        is_forced: bool,
+        consent: Consent,
+        preview: Option<PreviewHash>,
     ) -> Result<(Position, Vec<String>)> {
         let replay = async {
-            let terms = self.replay_terms(values, Consent { is_single: true, is_forced }).await?;
+            let terms = ReplayTerms { preview, ..self.replay_terms(values, consent).await? };
             match self.replay_step(terms, vec![id]).await?.remove(0) {
                 Attempt::Done(SubmittedReplay { receipt, warnings }) => {
                     let is_kept = self.blocking(move |it| it.has_won(receipt)).await?;
@@ -157,7 +174,7 @@ impl Database {
         consent: Consent,
     ) -> Result<ReplayTerms> {
         if values.is_empty() {
-            return Ok(ReplayTerms { supplied: Arc::default(), consent });
+            return Ok(ReplayTerms { supplied: Arc::default(), consent, preview: None });
         }
         let supplied = self.blocking(move |database| {
             database.with_reader(|reader| {
@@ -171,7 +188,7 @@ impl Database {
                 })
             })
         });
-        Ok(ReplayTerms { supplied: supplied.await?, consent })
+        Ok(ReplayTerms { supplied: supplied.await?, consent, preview: None })
     }
 
     /// Tries the first of `ids`, at least one, with a single sync. Returns once the stream has judged all replays.

@@ -19,6 +19,7 @@ use syncline_store::sqlite::text::{Begin, Control, StatementKind, begins_with};
 use syncline_store::sqlite::{SqliteStore, Statement};
 
 use super::list::ensure_only_rows;
+use super::overwritten::ensure_same_whole_rows;
 use crate::coordination::system_write::SystemCall;
 use crate::database::Database;
 use crate::database::held::unknown;
@@ -29,7 +30,7 @@ use crate::write::commit::ensure_space;
 use crate::write::job::Schedule;
 use crate::write::key_history::read_changes;
 use crate::write::outline::{Decision, Outline, decided_before};
-use crate::write::replay::conflict;
+use crate::write::replay::{Recheck, conflict, ensure_same_rows};
 use crate::write::run::Runner;
 use crate::writers::merging::collect::{Submitter, read_body, rules, stamp_unit};
 
@@ -85,11 +86,13 @@ impl Database {
     pub(super) async fn commit_in_place_of(
         &self,
         body: Vec<u8>,
+        recheck: Recheck,
         script: ResolutionScript,
         client: SqlClient,
     ) -> Result<Position> {
         let call = system_call(CommitKind::Replay, client);
-        let written = self.system_write(call, move |runner| script.replace_undone(runner, &body));
+        let written =
+            self.system_write(call, move |runner| script.replace_undone(runner, &body, recheck));
         Ok(written.await.map_err(with_foreign_key_hint)?.1)
     }
 }
@@ -157,9 +160,16 @@ impl ResolutionScript {
         submit_unit(&replica.shared, &mut replica.store, id).map_err(with_foreign_key_hint)
     }
 
-    fn replace_undone(&self, runner: &mut Runner<'_>, body: &[u8]) -> Result<()> {
+    fn replace_undone(&self, runner: &mut Runner<'_>, body: &[u8], recheck: Recheck) -> Result<()> {
         let held = Outline::of(body)?;
         ensure_undecided(runner.leader.store(), &held)?;
+        if let Some(preview) = recheck.preview {
+            ensure_same_rows(runner.leader.store(), body, &held, recheck)?;
+            runner.leader.store().with_lookup(|lookup| {
+                let batch = read_changes(body, &mut |table| lookup.layout(table), |_| true)?;
+                ensure_same_whole_rows(lookup, &batch, preview)
+            })?;
+        }
         self.prepare_unit(runner)?;
         let start = runner.leader.store().point();
         self.write_rows(runner)?;

@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use syncline_base::change::Value;
-use syncline_base::change::layout::Layout;
+use syncline_base::change::layout::{Layout, ROWID};
 use syncline_base::error::Result;
 use syncline_protocol::merge::message::{Operation, TableHeader, WriterBatch};
+use syncline_protocol::merge::{Rule, Rules};
 use syncline_store::sqlite::{Clash, RowLookup};
 
 use crate::database::Database;
 
 /// One write of a held transaction.
 pub struct HeldRow<'a> {
+    /// Its place among the transaction's operations.
+    pub(super) operation: usize,
     /// The table as the writer had it. `old` and `new` have these columns.
     pub header: &'a TableHeader,
     pub old: Option<&'a [Value]>,
@@ -49,16 +52,35 @@ impl HeldRow<'_> {
     }
 }
 
-impl Database {
-    /// Visits the writes of a held transaction. All current rows come from one snapshot. Blocks on storage.
-    pub fn each_held_row(
-        &self,
-        id: i64,
-        each: impl FnMut(&HeldRow<'_>) -> Result<()>,
-    ) -> Result<()> {
-        self.each_row_of(&self.held_changes(id)?.batch, each)
-    }
+/// The columns with their places. A hidden rowid counts only where it is the key.
+pub(super) fn columns<'a>(row: &HeldRow<'a>) -> Vec<(usize, &'a str)> {
+    let all = row.header.columns.iter().map(String::as_str).enumerate();
+    all.filter(|(_, column)| *column != ROWID || row.key() == [ROWID]).collect()
+}
 
+/// The columns that an update changed, and those that stay together with them.
+pub(super) fn assigned_columns<'a>(
+    row: &HeldRow<'a>,
+    old: &[Value],
+    new: &[Value],
+) -> Vec<(usize, &'a str)> {
+    let key = row.key();
+    let is_changed =
+        |column: &String| row.header.place_of(column).is_some_and(|it| old[it] != new[it]);
+    let changed_groups = row.header.together.iter().filter(|group| group.iter().any(is_changed));
+    let taken_along: Vec<&str> = changed_groups
+        .flatten()
+        .map(String::as_str)
+        .filter(|it| {
+            !key.contains(it) && matches!(row.header.rule(it), Rule::LastWriter | Rule::Versions)
+        })
+        .collect();
+    let mut columns = columns(row);
+    columns.retain(|(place, column)| old[*place] != new[*place] || taken_along.contains(column));
+    columns
+}
+
+impl Database {
     pub(super) fn each_row_of(
         &self,
         batch: &WriterBatch,
@@ -68,15 +90,23 @@ impl Database {
     }
 }
 
+/// An entry does not store its groups of columns.
+pub(super) fn add_groups(batch: &mut WriterBatch, rules: &Rules) {
+    for table in &mut batch.tables {
+        table.together = rules.groups(&table.name, &table.columns);
+    }
+}
+
 pub(super) fn each_row(
     lookup: &mut RowLookup<'_>,
     batch: &WriterBatch,
     mut each: impl FnMut(&HeldRow<'_>) -> Result<()>,
 ) -> Result<()> {
-    for operation in batch.operations() {
-        let Operation::Row { table, before, after } = operation else { continue };
+    for (operation, change) in batch.operations().enumerate() {
+        let Operation::Row { table, before, after } = change else { continue };
         let header = &batch.tables[*table];
         let mut row = HeldRow {
+            operation,
             header,
             old: before.as_deref(),
             new: after.as_deref(),

@@ -20,7 +20,7 @@ use syncline_protocol::merge::replay::Superseded;
 use super::hazards::ReplayPreview;
 use super::list::{EntryChanges, is_undone};
 use super::resolve::{MUST_MATCH_PRAGMA, TRIGGERS_PRAGMA, UNREVIEWED_PRAGMA};
-use super::rows::HeldRow;
+use super::rows::{HeldRow, add_groups, assigned_columns, columns};
 use crate::database::Database;
 use crate::database::held::value_in_words;
 use crate::writers::merging::collect::rules;
@@ -44,15 +44,12 @@ pub(super) struct EntryStatements {
 impl Database {
     /// Blocks on storage.
     pub fn held_sql(&self, id: i64, preview: &ReplayPreview) -> Result<String> {
-        let ReplayPreview { hazards, superseded } = preview;
+        let ReplayPreview { hazards, superseded, .. } = preview;
         let changes = self.held_changes(id)?;
         changes.ensure_resolvable()?;
         let EntryChanges { origin, reason, mut batch, .. } = changes;
-        // An entry does not store its groups of columns.
         if self.shared().merge_state().is_some() {
-            for table in &mut batch.tables {
-                table.together = rules(self.shared()).groups(&table.name, &table.columns);
-            }
+            add_groups(&mut batch, rules(self.shared()));
         }
         let kept: BTreeSet<_> =
             superseded.iter().filter_map(|it| keep_current(&mut batch, it)).collect();
@@ -80,10 +77,18 @@ impl Database {
         let mut selects_rows = false;
         let mut has_side_effects = false;
         let mut remarks = Remarks::default();
+        let resolving: HashSet<_> = self.with_reader(|reader| {
+            let tables = batch.tables.iter().map(|table| &table.name);
+            reader.with_lookup(|it| {
+                Ok(tables.filter(|table| it.may_resolve_conflicts(table)).collect())
+            })
+        })?;
         self.each_row_of(batch, |row| {
             has_side_effects |= row.has_triggers || may_cascade(row);
             sql.extend(remarks.about(row).iter().map(|note| comment(note)));
-            if let Some(statement) = statement(row, if_changed) {
+            // The entry has every row that its writer has replaced, so no further one may be replaced or skipped.
+            let or_abort = if resolving.contains(&row.header.name) { " OR ABORT" } else { "" };
+            if let Some(statement) = statement(row, if_changed, or_abort) {
                 selects_rows |= row.old.is_some();
                 sql += &format!("{statement};\n");
             }
@@ -219,24 +224,19 @@ fn differences(layout: &Layout, row: &HeldRow<'_>) -> Vec<String> {
 }
 
 /// None for an update that changed nothing.
-fn statement(row: &HeldRow<'_>, if_changed: IfChanged) -> Option<String> {
+fn statement(row: &HeldRow<'_>, if_changed: IfChanged, or_abort: &str) -> Option<String> {
     let table = quoted(&row.header.name);
     let condition = |old| condition(row, old, if_changed);
     match (row.old, row.new) {
-        (None, new) => Some(format!("INSERT INTO {table} {}", insertion(row, new?))),
+        (None, new) => Some(format!("INSERT{or_abort} INTO {table} {}", insertion(row, new?))),
         (Some(old), None) => Some(format!("DELETE FROM {table} WHERE {}", condition(old))),
         (Some(old), Some(new)) => {
             let assignments = assignments(row, old, new).join(", ");
-            let sql = format!("UPDATE {table} SET {assignments} WHERE {}", condition(old));
+            let sql =
+                format!("UPDATE{or_abort} {table} SET {assignments} WHERE {}", condition(old));
             (!assignments.is_empty()).then_some(sql)
         }
     }
-}
-
-/// The columns with their places. A hidden rowid counts only where it is the key.
-fn columns<'a>(row: &HeldRow<'a>) -> Vec<(usize, &'a str)> {
-    let all = row.header.columns.iter().map(String::as_str).enumerate();
-    all.filter(|(_, column)| *column != ROWID || row.key() == [ROWID]).collect()
 }
 
 fn name(column: &str) -> String {
@@ -261,24 +261,6 @@ fn insertion(row: &HeldRow<'_>, new: &[Value]) -> String {
     let additions: Vec<_> = columns.iter().map(add).collect();
     let key: Vec<_> = key.into_iter().map(name).collect();
     format!("{sql} ON CONFLICT ({}) DO UPDATE SET {}", key.join(", "), additions.join(", "))
-}
-
-/// The columns that an update changed, and those that stay together with them.
-fn assigned_columns<'a>(row: &HeldRow<'a>, old: &[Value], new: &[Value]) -> Vec<(usize, &'a str)> {
-    let key = row.key();
-    let is_changed =
-        |column: &String| row.header.place_of(column).is_some_and(|it| old[it] != new[it]);
-    let changed_groups = row.header.together.iter().filter(|group| group.iter().any(is_changed));
-    let taken_along: Vec<&str> = changed_groups
-        .flatten()
-        .map(String::as_str)
-        .filter(|it| {
-            !key.contains(it) && matches!(row.header.rule(it), Rule::LastWriter | Rule::Versions)
-        })
-        .collect();
-    let mut columns = columns(row);
-    columns.retain(|(place, column)| old[*place] != new[*place] || taken_along.contains(column));
-    columns
 }
 
 fn assignments(row: &HeldRow<'_>, old: &[Value], new: &[Value]) -> Vec<String> {

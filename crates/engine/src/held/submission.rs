@@ -13,6 +13,7 @@ use syncline_protocol::merge::hazard::{Consent, Hazard, HazardKind};
 use syncline_protocol::merge::state;
 use syncline_store::sqlite::{Arguments, Statement};
 
+use super::overwritten::{PreviewHash, ensure_same_whole_rows};
 use super::resolve::ResolutionScript;
 use super::sql::IfChanged;
 use crate::database::Database;
@@ -103,7 +104,7 @@ impl Database {
             None => self.commit_command(move |leader| leader.replay(&body, recheck)).await,
             Some(statements) => {
                 let (script, client) = (ResolutionScript::of(statements)?, operator.client(self)?);
-                self.commit_in_place_of(body, script, client).await
+                self.commit_in_place_of(body, recheck, script, client).await
             }
         };
         if committed.as_ref().is_err_and(is_decided) {
@@ -133,26 +134,50 @@ impl Database {
     pub(super) async fn replay_undone(
         &self,
         id: i64,
-        is_forced: bool,
+        consent: Consent,
+        preview: Option<PreviewHash>,
         operator: &dyn Operator,
     ) -> Result<(Position, Vec<String>)> {
-        let consent = Consent { is_single: true, is_forced };
-        let (submission, accepted) = self.blocking(move |it| it.plan_undone(id, consent)).await?;
+        let (submission, accepted) =
+            self.blocking(move |it| it.plan_undone(id, consent, preview)).await?;
         let position = self.decide_undone(id, submission, operator).await?;
         Ok((position, accepted.into_iter().map(|hazard| hazard.message).collect()))
     }
 
     /// Also returns the hazards that force overrules.
-    fn plan_undone(&self, id: i64, consent: Consent) -> Result<(Submission, Vec<Hazard>)> {
+    fn plan_undone(
+        &self,
+        id: i64,
+        consent: Consent,
+        preview: Option<PreviewHash>,
+    ) -> Result<(Submission, Vec<Hazard>)> {
         let body = self.held_body(id)?;
         let (entry, history) = self.examine_one_undone(id)?;
-        let recheck = entry.check(&history, consent)?;
+        let recheck =
+            Recheck { preview: preview.map(|it| it.rows.whole), ..entry.check(&history, consent)? };
         let mut submission = Submission { body, recheck, statements: None };
-        if !consent.is_forced || history.has_replayed(entry.chain) {
+        if history.has_replayed(entry.chain) || !(consent.is_forced || preview.is_some()) {
             return Ok((submission, Vec::new()));
         }
         let changes = self.held_changes(id)?;
         let changed = self.changed_rows(&changes.batch)?;
+        let hazards: Vec<_> = entry.key_hazards(&history).union(&changed).cloned().collect();
+        // The leader checks the rows again for statements. A plain replay must find its before-images there.
+        if let Some(preview) = preview {
+            self.with_reader(|reader| {
+                reader.with_lookup(|it| {
+                    ensure_same_whole_rows(it, &changes.batch, preview.rows.whole)
+                })
+            })?;
+            preview.ensure_same_hazards(&hazards)?;
+            // The leader normally examines only the commits that this copy lacks. The operator has not seen those, so
+            // force must not apply there. With schema steps, or without this node's log, the leader examines all.
+            let is_unverified = hazards.iter().any(|it| it.kind == HazardKind::Unverified);
+            submission.recheck.consent.is_forced &= entry.has_steps || is_unverified;
+        }
+        if !consent.is_forced {
+            return Ok((submission, Vec::new()));
+        }
         let finds_its_row = |hazard: &Hazard| {
             matches!(hazard.kind, HazardKind::Overwrites | HazardKind::DeletesChanged)
         };
@@ -162,7 +187,7 @@ impl Database {
             let steps = Program::sequence(&statements.sql).steps;
             submission.statements = Some(steps.into_iter().map(|step| step.statement).collect());
         }
-        Ok((submission, entry.key_hazards(&history).union(&changed).cloned().collect()))
+        Ok((submission, hazards))
     }
 
     pub(super) async fn resolve_undone(

@@ -159,7 +159,7 @@ impl UndoneEntry {
         let may_use_more = self.has_steps && !self.is_too_large;
         let after = checked.filter(|_| !may_use_more).unwrap_or(self.fork);
         let after = (may_use_more || !self.uses.is_empty()).then(|| (after, history.tag_at(after)));
-        Ok(Recheck { after, consent })
+        Ok(Recheck { after, consent, preview: None })
     }
 
     /// The same where no leader will check, as in a dry run.

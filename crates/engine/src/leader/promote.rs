@@ -43,6 +43,8 @@ use crate::state::{Shared, lock};
 /// How long a node may take to be sealed. A leader finishes its open transactions first.
 pub(crate) const SEAL_TIMEOUT: Duration = Duration::from_secs(40);
 
+pub(crate) const FOREIGN_ROWS: &str = "another program has changed rows in this node's copy_file";
+
 /// A promotion asks no more nodes than this.
 const MAX_NODES_ASKED: usize = 256;
 
@@ -106,6 +108,13 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<Vec<String>> {
         return Err(not_on_disk());
     }
 
+    if find_foreign_rows(database)? && policy == LossPolicy::Refuse {
+        return Err(Error::diverged(codes::LOSS_POSSIBLE, FOREIGN_ROWS).hint(
+            "promote another node, or repeat when this one has reached a leader and repaired its copy. With \
+             --accept-loss it leads with those rows, until you run `syncline verify --repair` or `--adopt`",
+        ));
+    }
+
     let mut caveats = Vec::new();
     if policy == LossPolicy::Accept && shared.options.replication.ship == Ship::Queue {
         caveats.extend(database.with_follower(|follower| Ok(follower.read_queue_to_end()))?);
@@ -114,6 +123,7 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<Vec<String>> {
 
     // Step 1. Plan before sealing, so that a promotion which would be refused stops no leader.
     let asked = discover_nodes(shared);
+    ensure_no_cluster_runs(&asked)?;
     let first = plan(&asked);
     policy.check(first.doubt.as_ref())?;
     let was_follower = !asked[0].record.leads;
@@ -166,6 +176,31 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<Vec<String>> {
         lead(database, replica, Some((promotion, roster))).inspect_err(stop_node)?;
         Ok(caveats)
     })
+}
+
+/// Whether a tool has written into the `copy_file`, which is then recorded as damage. A new leader would serve those
+/// rows, and derive further rows from them.
+pub(crate) fn find_foreign_rows(database: &Database) -> Result<bool> {
+    let may_have = database.role() == Role::Reader && database.options().copy_file.is_some();
+    let has_some = may_have && database.with_follower(Follower::has_foreign_rows)?;
+    if has_some {
+        database.shared().record_recount(Some(FOREIGN_ROWS.into()));
+    }
+    Ok(has_some)
+}
+
+/// A cluster never follows its read replica, so both would take writes. Any member may be about to be elected.
+fn ensure_no_cluster_runs(asked: &[NodeView]) -> Result<()> {
+    let is_member = |node: &&NodeView| {
+        let (roster, id) = (&node.record.roster, node.contact.id);
+        roster.granted.is_some() && (roster.leader.id == id || roster.lists(id))
+    };
+    let member = asked[1..].iter().find(is_member).filter(|_| !is_member(&&asked[0]));
+    let Some(member) = member else { return Ok(()) };
+    let message =
+        format!("this copy belongs to a cluster, whose member {} is running", member.contact.name);
+    Err(Error::invalid(codes::CLUSTER_MANAGED, message)
+        .hint("promote a member of the cluster instead; to give the cluster up, first stop all of its nodes"))
 }
 
 /// Why the leader may have acknowledged writes alone, although the roster says that it waits for followers.

@@ -197,7 +197,7 @@ impl ReadRun<'_> {
             }),
         };
         // A brief attempt that has failed usually runs again on a read thread.
-        if ran.is_ok() || self.max_time == Duration::MAX {
+        if !self.stream.is_uncounted && (ran.is_ok() || self.max_time == Duration::MAX) {
             let took = ran.as_ref().map_or_else(|_| began.elapsed(), |result| result.duration);
             self.shared.count_statement(&statement.sql, true, took, ran.is_err());
         }

@@ -81,6 +81,8 @@ pub(crate) struct Stream {
     /// The caller to notify, if any.
     pub caller: Option<Arc<dyn Caller>>,
     pub audit: AuditEvents,
+    /// Its reads are the console's, so they count neither as reads nor as slow statements.
+    pub is_uncounted: bool,
     /// `PRAGMA defer_foreign_keys` counts for the transaction that begins, or writes, next.
     pub defer_next: bool,
     /// The client has set `PRAGMA foreign_keys`, so DROP TABLE may cascade.

@@ -44,11 +44,17 @@ pub struct Recheck {
     /// earlier row.
     pub after: Option<(Version, Tag)>,
     pub consent: Consent,
+    /// The hash of the current rows that the operator has seen.
+    pub preview: Option<u64>,
 }
 
 impl Default for Recheck {
     fn default() -> Recheck {
-        Recheck { after: None, consent: Consent { is_single: true, is_forced: false } }
+        Recheck {
+            after: None,
+            consent: Consent { is_single: true, is_forced: false },
+            preview: None,
+        }
     }
 }
 
@@ -67,7 +73,10 @@ impl dyn Leader {
             ensure_drops_nothing_newer(draft.store, head, &outline, previous)?;
             ensure_related_tables_unchanged(draft.store, &outline, recheck.consent)?;
             ensure_same_rows(draft.store, body, &outline, recheck)?;
-            apply(draft.store, body, &outline, recheck.consent, draft.shared.now())?;
+            // No preview shows the rows that would lose their parent, so its operator has not accepted those.
+            let is_forced = recheck.consent.is_forced && recheck.preview.is_none();
+            let consent = Consent { is_forced, ..recheck.consent };
+            apply(draft.store, body, &outline, consent, draft.shared.now())?;
             // Its steps may have added foreign keys.
             if outline.has_steps {
                 ensure_same_rows(draft.store, body, &outline, recheck)?;
@@ -156,11 +165,11 @@ fn apply(
     Err(hazard_refusal(&Hazard::new(HazardKind::OtherRow, message.into())))
 }
 
-fn ensure_same_rows(
+pub(crate) fn ensure_same_rows(
     store: &mut SqliteStore,
     body: &[u8],
     held: &Outline,
-    Recheck { after, consent }: Recheck,
+    Recheck { after, consent, .. }: Recheck,
 ) -> Result<()> {
     let (Some((after, tag)), Some(version)) = (after, held.held_version()) else { return Ok(()) };
     let tables = store.table_names();

@@ -7,7 +7,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_protocol::merge::message::{Operation, WriterBatch, name_hash};
 use syncline_protocol::merge::progress::{PROGRESS_KEY, Progress};
-use syncline_protocol::merge::state::{CONFLICTS, CellConflict, CellVersion, WRITERS};
+use syncline_protocol::merge::state::{CONFLICTS, CellConflict, CellVersion, WRITERS, conflict_id};
 
 use super::merging::collect::rules;
 use crate::database::Database;
@@ -104,38 +104,64 @@ impl Database {
         })
     }
 
-    /// Writes the chosen value, without firing triggers, and waits until the stream has confirmed that.
+    /// The open conflicts of the columns that are merged together with that of `conflict`. Blocks on storage.
+    fn conflicts_beside(
+        &self,
+        Conflict { table, key, column, .. }: &Conflict,
+    ) -> Result<Vec<Conflict>> {
+        let layout =
+            self.with_reader(|reader| reader.with_lookup(|lookup| lookup.layout(table)))?;
+        let groups =
+            rules(self.shared()).groups(table, layout.as_ref().map_or(&[], |it| &it.columns));
+        let group = groups.into_iter().filter(|group| group.contains(column)).flatten();
+        let mut beside = Vec::new();
+        for other in group.filter(|other| other != column) {
+            beside.extend(self.read_conflicts(Some(conflict_id(table, key, &other)))?);
+        }
+        Ok(beside)
+    }
+
+    /// Writes the chosen value, without firing triggers, and waits until the stream has confirmed that. Taking a writer's
+    /// version also takes that writer's versions of the columns in the same `together` group.
     pub async fn resolve_conflict(&self, id: i64, resolution: Resolution) -> Result<Position> {
-        let (shared, Conflict { table, key, column, versions, .. }) =
-            (self.shared().clone(), self.blocking(move |it| it.conflict(id)).await?);
-        let shown = versions[0].clone();
-        let value = match resolution {
-            Resolution::Value(value) => value,
+        let shared = self.shared().clone();
+        let conflict = self.blocking(move |it| it.conflict(id)).await?;
+        let (table, key) = (conflict.table.clone(), conflict.key.clone());
+        let choices = match resolution {
+            Resolution::Value(value) => vec![(conflict, value)],
             Resolution::Take(writer) => {
-                versions
-                    .into_iter()
-                    .find(|it| it.writer == writer)
-                    .ok_or_else(|| unknown(format_args!("this id and a value of {writer}")))?
-                    .value
+                let own = conflict.clone();
+                let beside = self.blocking(move |it| it.conflicts_beside(&own)).await?;
+                let take = |conflict: Conflict| {
+                    let value =
+                        conflict.versions.iter().find(|it| it.writer == writer)?.value.clone();
+                    Some((conflict, value))
+                };
+                let taken = take(conflict)
+                    .ok_or_else(|| unknown(format_args!("this id and a value of {writer}")))?;
+                [taken].into_iter().chain(beside.into_iter().filter_map(take)).collect()
             }
         };
         self.decide(move |store| {
-            let (mut batch, mut operations) = (WriterBatch::default(), vec![Operation::Decide(id)]);
-            if let Some(layout) = store.layout(&table)?
-                && let Some(place) = layout.columns.iter().position(|name| *name == column)
-                && layout.key.len() == key.len()
-                && let Some(before) = store.get_row(&table, &key)?
-                && before[place] == shown.value
-            {
-                let after = [&before[..place], &[value], &before[place + 1..]].concat();
-                operations.push(Operation::Row {
-                    table: batch.declare(&table, &layout.columns, rules(&shared)),
-                    before: Some(before),
-                    after: Some(after),
-                });
-            } else if value != shown.value {
-                // A conflict keeps its names through a migration, and they may now mean another table or column.
-                return Err(cell_is_gone(&table, &column, &shown.writer));
+            let layout = store.layout(&table)?.filter(|layout| layout.key.len() == key.len());
+            let before = if layout.is_some() { store.get_row(&table, &key)? } else { None };
+            let mut after = None;
+            let (mut batch, mut operations) = (WriterBatch::default(), Vec::new());
+            for (Conflict { id, column, versions, .. }, value) in choices {
+                operations.push(Operation::Decide(id));
+                if let (Some(layout), Some(before)) = (&layout, &before)
+                    && let Some(place) = layout.columns.iter().position(|name| *name == column)
+                    && before[place] == versions[0].value
+                {
+                    after.get_or_insert_with(|| before.clone())[place] = value;
+                } else if value != versions[0].value {
+                    // A conflict keeps its names through a migration, and they may now mean another table or column.
+                    return Err(cell_is_gone(&table, &column, &versions[0].writer));
+                }
+            }
+            if let Some(layout) = layout.filter(|_| after.is_some()) {
+                let table = batch.declare(&table, &layout.columns, rules(&shared));
+                operations.push(Operation::Row { table, before, after });
             }
             Ok((batch, operations))
         })

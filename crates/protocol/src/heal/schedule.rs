@@ -89,6 +89,12 @@ mod tests {
     }
 
     #[test]
+    fn checks_take_no_more_than_a_hundredth_of_the_time() {
+        let after = |took| check_pause(Duration::from_secs(300), Duration::from_secs(took));
+        assert_eq!([0, 3, 10].map(|took| after(took).as_secs()), [300, 300, 1_000]);
+    }
+
+    #[test]
     fn commits_postpone_a_full_check_up_to_four_intervals() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);

@@ -42,6 +42,15 @@ pub struct Superseded {
     pub current: Value,
 }
 
+/// The rows that a replay writes, as they will be once all of it has run. They have the present columns.
+#[derive(Default)]
+pub struct RowsAfter {
+    /// By the place of a held operation: the key at which it leaves its row.
+    pub keys: HashMap<usize, RowKey>,
+    /// None where no row is left.
+    pub rows: HashMap<RowKey, Option<Values>>,
+}
+
 #[derive(Default)]
 pub(super) struct Rebased {
     pub batch: WriterBatch,
@@ -51,6 +60,8 @@ pub(super) struct Rebased {
     pub superseded: Vec<Superseded>,
     /// The keys that it gives to rows.
     pub born: BTreeSet<RowKey>,
+    /// What it has written so far.
+    pub after: RowsAfter,
 }
 
 /// A row before and after an operation.
@@ -66,8 +77,6 @@ pub(super) struct Rebase<'a> {
     only_deletes: bool,
     /// The tables that its steps have created or altered so far. Their columns are not those of the present schema.
     altered: BTreeSet<&'a str>,
-    /// The rows that it has written so far, as they will be.
-    written: HashMap<RowKey, Option<Values>>,
     vacated: BTreeSet<RowKey>,
     /// The keys of the rows that its inserts have met.
     joined: BTreeSet<RowKey>,
@@ -97,7 +106,6 @@ impl<'a> Rebase<'a> {
             recognition,
             supplied,
             altered: BTreeSet::new(),
-            written: HashMap::new(),
             vacated: BTreeSet::new(),
             joined: BTreeSet::new(),
             parents: BTreeMap::new(),
@@ -151,7 +159,7 @@ impl<'a> Rebase<'a> {
         let image = header.align(layout, image, &[]);
         let stamps_key = identity_key(&layout.identities[0], &image)
             .ok_or_else(|| refusal(format_args!("a key of {} is NULL", layout.name)))?;
-        let current = match self.written.get(&stamps_key) {
+        let current = match self.result.after.rows.get(&stamps_key) {
             Some(row) => row.clone(),
             None => self.tables.find(&layout.name, &layout.key_of(&image))?,
         };
@@ -161,6 +169,8 @@ impl<'a> Rebase<'a> {
 
         let [old, new] = images.map(|it| it.map(|it| self.complete(&row, it)).transpose());
         let fitted = self.fit_images(index, &row, [old?, new?], current)?;
+        let new_key = fitted[1].as_ref().and_then(|it| identity_key(&layout.identities[0], it));
+        self.result.after.keys.insert(index, new_key.unwrap_or(row.stamps_key));
         if is_altered || is_join {
             // The write keeps its own columns: the table is yet to get them, or the row has the others already.
             let [before, after] = fitted;
@@ -347,7 +357,7 @@ impl<'a> Rebase<'a> {
         }
         self.add_parents(row, None, Some(new));
         self.joined.extend(row.layout.identities.iter().filter_map(|it| identity_key(it, current)));
-        self.written.insert(row.stamps_key.clone(), Some(merged));
+        self.result.after.rows.insert(row.stamps_key.clone(), Some(merged));
         Ok(())
     }
 
@@ -417,9 +427,9 @@ impl<'a> Rebase<'a> {
     /// Remembers what a write will do to its row and to keys.
     fn put(&mut self, row: &RowAddress<'_>, before: Option<&[Value]>, after: Option<&[Value]>) {
         let layout = row.layout;
-        self.written.insert(row.stamps_key.clone(), None);
+        self.result.after.rows.insert(row.stamps_key.clone(), None);
         if let Some(key) = after.and_then(|it| identity_key(&layout.identities[0], it)) {
-            self.written.insert(key, after.map(Vec::from));
+            self.result.after.rows.insert(key, after.map(Vec::from));
         }
         for identity in &layout.identities {
             self.vacated.extend(gained_key(identity, after, before));

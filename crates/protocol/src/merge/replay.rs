@@ -18,7 +18,7 @@ use super::outbox::OwnCursor;
 use super::packing::unpack;
 use super::progress::Progress;
 use super::rebase::{Rebase, Rebased};
-pub use super::rebase::{Superseded, Supplied};
+pub use super::rebase::{RowsAfter, Superseded, Supplied};
 use super::recognition::Recognition;
 use super::stamps::{RowKey, SCHEMA_MARKS_KEY};
 use super::state::{self, OUTBOX, REJECTED, Rejected, UNDO, WRITERS, broken};
@@ -35,6 +35,7 @@ pub struct Plan {
     pub evidence: Evidence,
     pub hazards: Vec<Hazard>,
     pub superseded: Vec<Superseded>,
+    pub after: RowsAfter,
     original: TransactionId,
     born: BTreeSet<RowKey>,
 }
@@ -154,13 +155,13 @@ impl Planner {
             schema: &self.schema,
             vacated_tables: &self.vacated_tables,
         };
-        let Rebased { batch, mut operations, evidence, mut hazards, superseded, born } =
+        let Rebased { batch, mut operations, evidence, mut hazards, superseded, born, after } =
             Rebase::run(tables, &rejected, recognition, supplied)?;
         hazards.extend(self.missing_causes(tables, &entry)?);
         operations.push(Operation::Discard(id));
         let hazards = hazards.into_iter().collect();
         let original = rejected.batch.transactions[0].id;
-        Ok(Some(Plan { batch, operations, evidence, hazards, superseded, original, born }))
+        Ok(Some(Plan { batch, operations, evidence, hazards, superseded, after, original, born }))
     }
 
     /// Rule 3.

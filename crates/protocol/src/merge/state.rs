@@ -201,7 +201,7 @@ pub fn rejected_id(id: TransactionId) -> i64 {
     FIRST_REJECTED | (xxh3_64(&encode(&id)) >> 12) as i64
 }
 
-fn conflict_id(table: &str, key: &[Value], column: &str) -> i64 {
+pub fn conflict_id(table: &str, key: &[Value], column: &str) -> i64 {
     (xxh3_64(&encode(&(table, key, column))) >> 12) as i64
 }
 

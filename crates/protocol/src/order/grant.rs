@@ -316,6 +316,13 @@ mod tests {
         assert!(!Grant { needed: 0, ..grant(3, &[1, 0, 2]) }.roster().is_synchronous);
     }
 
+    #[test]
+    fn a_lossless_stretch_ends_with_the_grant_that_has_recorded_its_start() {
+        let granted = grant(3, &[1, 0, 2]);
+        assert_eq!(granted.lossless(), Some(Lossless { since: 1, through: granted.promotion }));
+        assert_eq!(Grant { lossless_since: None, ..granted }.lossless(), None);
+    }
+
     /// Sets of members are bit masks, and the leader is bit 0.
     #[test]
     fn members_cover_an_epoch_if_they_meet_every_set_that_can_acknowledge() {

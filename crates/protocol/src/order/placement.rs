@@ -283,6 +283,7 @@ mod tests {
         let second = with(&purged, |it| {
             (it.tokens_since, it.dropped_at) = (Some(Timestamp(10)), Some(Timestamp(20)));
         });
+        let dropped_by_slow_clock = with(&second, |it| it.dropped_at = Some(Timestamp(5)));
         let failed = with(&second, Placement::abandon);
         assert_eq!(since(std::slice::from_ref(&failed), false), None, "it has had no clients");
         for (namesakes, new, continued) in [
@@ -291,6 +292,7 @@ mod tests {
             (vec![second.clone(), first], Some(20), Some(10)),
             (vec![purged.clone()], Some(99), None),
             (vec![second, purged], Some(20), Some(10)),
+            (vec![dropped_by_slow_clock], Some(11), Some(10)),
         ] {
             assert_eq!((since(&namesakes, false), since(&namesakes, true)), (new, continued));
         }

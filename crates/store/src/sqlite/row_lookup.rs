@@ -8,6 +8,7 @@ use std::sync::Arc;
 use syncline_base::change::layout::Layout;
 use syncline_base::change::{ObjectKind, Value, ValueRef, quoted};
 use syncline_base::error::{Kind, Result};
+use syncline_base::sqlite_format::sql::tokens;
 
 use super::client::text::index_parts;
 use super::raw::Db;
@@ -84,6 +85,13 @@ impl RowLookup<'_> {
     pub fn has_triggers(&self, table: &str) -> bool {
         let mut objects = self.schema.entries.iter().map(|entry| &entry.object);
         objects.any(|it| it.kind == ObjectKind::Trigger && it.table.eq_ignore_ascii_case(table))
+    }
+
+    /// Whether a constraint of the table may have `ON CONFLICT`, so that a plain write replaces or skips rows.
+    pub fn may_resolve_conflicts(&self, table: &str) -> bool {
+        let mut objects = self.schema.entries.iter().map(|entry| &entry.object);
+        let declared = objects.find(|it| it.kind == ObjectKind::Table && it.name == table);
+        declared.is_some_and(|it| tokens(&it.sql).any(|token| token.is("CONFLICT")))
     }
 
     /// The row that has the key of `row`, under the key's collations.

@@ -107,6 +107,8 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("operators", "GET", "/v1/databases/{db}/tables", "nnnn f yyy f yy ff", 200),
     ("operators", "GET", "/v1/databases/{db}/statements", "nnnn f yyy f yy ff", 200),
     ("operators", "GET", "/v1/databases/{db}/restore-points", "nnnn f fff f yy ff", 200),
+    ("operators", "GET", "/v1/databases/{db}/restore-points/find", "nnnn f fff f yy ff", 400),
+    ("operators", "GET", "/v1/databases/{db}/restore-points/activity", "nnnn f fff f yy ff", 400),
     ("operators", "POST", "/v1/databases/{db}/restore-points/verify", "nnnn f fff f yy ff", 400),
     ("operators", "GET", "/v1/nodes", "nnnn f fff f fy fy", 200),
     ("clients", "GET", "/v1/node", "nnnn f fff f fy fy", 200),

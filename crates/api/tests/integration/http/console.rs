@@ -231,7 +231,7 @@ async fn an_answer_ends_after_as_many_rows_as_asked_for_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_values_are_cut() {
+async fn long_values_are_cut_until_one_is_asked_for() {
     let node = ServedWriter::start().await;
     let found = sql(&node, "SELECT hex(zeroblob(300000)), zeroblob(300000)").await;
     assert!(found.body.len() < 20_000, "{} bytes", found.body.len());
@@ -241,6 +241,11 @@ async fn long_values_are_cut() {
         (json!(600_000), json!(300_000))
     );
     assert_eq!(row[0]["text"].as_str().unwrap().len(), 4096);
+    let select = "SELECT hex(zeroblob(300000)) || 'a', hex(zeroblob(300000))";
+    for (hash, length) in [(&row[0]["hash"], Some(600_000)), (&json!("gone"), None)] {
+        let found = query(&node.running.admin, json!({"sql": select, "whole": hash})).await;
+        assert_eq!(found.json()["whole"].as_str().map(str::len), length);
+    }
     // Many rows of them are bounded, too.
     let wide = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 900) SELECT hex(zeroblob(2000)) FROM n";
     let found = query(&node.running.admin, json!({"sql": wide, "rows": 1000})).await;

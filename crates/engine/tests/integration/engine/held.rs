@@ -1,7 +1,14 @@
 //! Commits that were undone come back: whatever they did, as long as nothing is in their way.
 
-use syncline_base::change::{BodyWriter, Encoder, Object, ObjectKind, RequestId, SchemaStep};
-use syncline_engine::{Database, Keep, RequestOptions, State, WorkingCopy};
+use futures_util::future::BoxFuture;
+use syncline_base::change::{
+    BodyWriter, Encoder, Object, ObjectKind, Position, RequestId, SchemaStep,
+};
+use syncline_base::error::Error;
+use syncline_engine::{
+    Database, Keep, Operator, ReplayRequest, RequestOptions, Session, State, Submission,
+    WorkingCopy,
+};
 use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
@@ -41,7 +48,7 @@ impl Undone {
     fn replay_each(&self) -> Vec<Result<(), String>> {
         let replay = |id| block_on(self.writer.held_replay(id)).map(drop);
         let held = self.writer.held_list().unwrap();
-        let told = |error: syncline_base::error::Error| {
+        let told = |error: Error| {
             assert_eq!(error.code(), "REPLAY_CONFLICT", "{error}");
             assert!(error.hint_text().contains("held show"), "{error}");
             error.message().to_owned()
@@ -190,6 +197,100 @@ fn a_commit_that_was_overwritten_by_force_is_not_replayed_again() {
         [""; 0]
     );
     assert_eq!(count(&mut world.writer.session(), "t WHERE v = 'a'"), 1);
+    world.close();
+}
+
+/// Carries a follower's decision to the writer, where a client's statement overtakes it.
+struct Overtaken<'a> {
+    writer: &'a Database,
+    sql: &'a str,
+}
+
+impl Operator for Overtaken<'_> {
+    fn client(&self, database: &Database) -> Result<(Session, RequestOptions), Error> {
+        Ok((database.session(), RequestOptions::default()))
+    }
+
+    fn forward<'a>(
+        &'a self,
+        _: &'a Database,
+        submission: Submission,
+    ) -> BoxFuture<'a, Result<Position, Error>> {
+        std::thread::scope(|scope| {
+            drop(
+                scope
+                    .spawn(|| ok(&mut self.writer.session(), &Vec::from_iter(self.sql.split(';')))),
+            )
+        });
+        Box::pin(self.writer.accept(submission, self))
+    }
+}
+
+fn forced_as_previewed(database: &Database, id: i64) -> ReplayRequest {
+    let rows = database.each_held_row(id, |_| Ok(())).unwrap();
+    let preview = Some(block_on(database.preview_replay(id)).hash(rows));
+    ReplayRequest { is_forced: true, preview, ..ReplayRequest::default() }
+}
+
+#[test]
+fn force_with_a_preview_overrules_nothing_that_the_operator_has_not_seen() {
+    let before = [
+        "CREATE TABLE t (id INTEGER PRIMARY KEY, v, name UNIQUE ON CONFLICT REPLACE)",
+        "CREATE TABLE child (parent REFERENCES t ON DELETE CASCADE)",
+        "INSERT INTO t VALUES (1, 'old', 'kim')",
+    ];
+    let move_and_set = "INSERT INTO moves VALUES (1)";
+    let moves = [
+        "CREATE TABLE moves (x)",
+        "CREATE TRIGGER m AFTER INSERT ON moves BEGIN UPDATE t SET id = 2; UPDATE t SET v = 'held'; END",
+    ];
+    let other_row = ["DELETE FROM t", "INSERT INTO t VALUES (1, 'old', 'Kim')"];
+    let rename = ["UPDATE t SET name = 'Kim'"];
+    for (held, seen, unseen, why) in [
+        (move_and_set, &rename[..], &["UPDATE t SET v = 'new'"][..], "a row that the replay"),
+        ("UPDATE t SET v = 'held'", &rename, &other_row, "a warning about the replay"),
+        ("UPDATE t SET name = 'x'", &rename, &["INSERT INTO t VALUES (5, 0, 'x')"], "UNIQUE"),
+        ("DELETE FROM t", &["INSERT INTO child VALUES (1)"], &[], "foreign key refers to nothing"),
+    ] {
+        let world = Undone::new(&[&before[..], &moves].concat(), &[held]);
+        let id = world.writer.held_list().unwrap()[0].id;
+        seen.iter().for_each(|sql| world.run(sql));
+        let request = forced_as_previewed(&world.writer, id);
+        unseen.iter().for_each(|sql| world.run(sql));
+        let position = world.writer.position();
+        let operator = Overtaken { writer: &world.writer, sql: "" };
+        let refusal = block_on(world.writer.replay_entry(id, request, &operator)).unwrap_err();
+        assert!(refusal.message().contains(why), "{held}: {refusal}");
+        assert_eq!(world.writer.position(), position);
+        world.close();
+    }
+}
+
+/// The follower's copy still matches the preview, so only the writer can notice the deposit.
+#[test]
+fn a_forced_replay_overwrites_only_the_values_of_its_preview() {
+    let before = [
+        "CREATE TABLE t (id INTEGER PRIMARY KEY, balance, note)",
+        "INSERT INTO t VALUES (1, 99, '')",
+    ];
+    let world = Undone::new(&before, &["UPDATE t SET balance = 89"]);
+    world.run("UPDATE t SET balance = 100");
+    let replay_after = |sql| {
+        assert_equal(&world.writer, &world.reader);
+        let id = world.reader.held_list().unwrap()[0].id;
+        let request = forced_as_previewed(&world.reader, id);
+        block_on(world.reader.replay_entry(id, request, &Overtaken { writer: &world.writer, sql }))
+    };
+    let refusal = replay_after("UPDATE t SET balance = balance + 500").unwrap_err();
+    assert!(refusal.message().contains("has changed since the preview"), "{refusal}");
+    assert_eq!(count(&mut world.writer.session(), "t WHERE balance = 600"), 1);
+
+    // Nor is it the row that the operator has seen, if an equal one has taken its key.
+    let refusal = replay_after("DELETE FROM t; INSERT INTO t VALUES (1, 600, '')").unwrap_err();
+    assert!(refusal.message().contains("another row"), "{refusal}");
+
+    replay_after("INSERT INTO t VALUES (2, 0, '')").unwrap();
+    assert_eq!(count(&mut world.writer.session(), "t WHERE balance = 89"), 1);
     world.close();
 }
 

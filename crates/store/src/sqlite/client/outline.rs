@@ -76,8 +76,10 @@ pub fn without_quoted_values(outline: &str, schema_names: &HashSet<String>) -> S
     let all: Vec<_> = tokens(outline).collect();
     let name_of = |token: &SqlToken<'_>| token.unquoted().unwrap_or_default().to_ascii_lowercase();
     let mut own_names = HashSet::new();
-    for pair in all.windows(2) {
-        if pair[0].is("AS") || pair[0].is("FROM") || pair[0].is("TABLE") || pair[0].text == "." {
+    for (i, pair) in all.windows(2).enumerate() {
+        // In `IS DISTINCT FROM`, an expression follows.
+        let begins_tables = pair[0].is("FROM") && !(i > 0 && all[i - 1].is("DISTINCT"));
+        if pair[0].is("AS") || begins_tables || pair[0].is("TABLE") || pair[0].text == "." {
             own_names.insert(name_of(&pair[1]));
         }
         if pair[1].text == "." {
@@ -144,6 +146,11 @@ mod tests {
         let sql = r#"SELECT "u"."mail" AS "m" FROM "users" "u" WHERE "Full Name" IN ("kim", "x""y") ORDER BY "m""#;
         let shown =
             r#"SELECT "u"."mail" AS "m" FROM "users" "u" WHERE "Full Name" IN (?, ?) ORDER BY "m""#;
+        assert_eq!(without_quoted_values(sql, &names), shown);
+
+        let sql = r#"SELECT 1 FROM "gone" WHERE mail IS DISTINCT FROM "a" OR mail is not distinct from "b""#;
+        let shown =
+            r#"SELECT 1 FROM "gone" WHERE mail IS DISTINCT FROM ? OR mail is not distinct from ?"#;
         assert_eq!(without_quoted_values(sql, &names), shown);
     }
 }
