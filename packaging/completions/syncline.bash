@@ -3262,7 +3262,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__init)
-            opts="-h --node --out --mirror --add --renew --host --zone --admin-port --days --compose --kubernetes --image --backup --key-file --backup-credentials --monitoring --json --help"
+            opts="-h --node --out --mirror --add --replica --renew --host --zone --admin-port --days --compose --kubernetes --image --backup --key-file --backup-credentials --monitoring --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3524,7 +3524,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__serve)
-            opts="-c -h --config --data-dir --listen --admin-listen --peer-listen --follow --mirror --log-format --take-over --help"
+            opts="-c -h --config --data-dir --listen --admin-listen --peer-listen --follow --copy-file --mirror --log-format --take-over --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3555,6 +3555,10 @@ _syncline() {
                     return 0
                     ;;
                 --follow)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --copy-file)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

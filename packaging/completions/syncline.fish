@@ -69,6 +69,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand serve" -l listen -d 'T
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l admin-listen -d 'The admin address. Default: 127.0.0.1:8079' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l peer-listen -d 'A further address at which other nodes can connect; by default they use `--listen`' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l follow -d 'Follows the node at this address (`http(s)://HOST:PORT[/DATABASE]`), with a copy in `--data-dir`' -r
+complete -c syncline -n "__fish_syncline_using_subcommand serve" -l copy-file -d 'Keeps a follower\'s copy in this new file, which other programs can read with SQLite. Needs `--follow`, or a follower\'s configuration' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l mirror -d 'Mirrors this SQLite file, which an application keeps writing. With `--follow`: once this node is promoted' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
 json\t'Prints one JSON object per line'"
@@ -490,6 +491,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand init" -l backup -d 'Th
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l key-file -d 'With --mirror, encrypts the backup with the key in this file. It is copied into each node\'s folder' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l backup-credentials -d 'A file with the bucket\'s credentials, as lines such as AWS_ACCESS_KEY_ID=…. It is copied into the folder' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l add -d 'Adds the nodes to an existing folder. They join its cluster when they start. For containers, the default is one node with the next name'
+complete -c syncline -n "__fish_syncline_using_subcommand init" -l replica -d 'With --add: the nodes are read replicas. They follow the single node or the cluster, do not vote, and are never elected'
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l renew -d 'Replaces the certificates of all nodes in an existing folder'
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l compose -d 'Also writes DIR/compose.yaml. Without --node, the nodes are a, b and c'
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l monitoring -d 'Adds a token, a PodMonitor and the alert rules for the Prometheus Operator'

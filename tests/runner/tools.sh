@@ -58,6 +58,7 @@ step_install() {
         tests/clients/install hash driver kubernetes
         clients/python/tests/django/install 5.2 6.1 ${SYNCLINE_LONG:+wagtail}
         tests/logs/install
+        if has mvn; then tests/clients/install tools; fi
         ! will_run applications || tests/applications/install
     fi
     if has micromamba; then tests/clients/install python; fi

@@ -82,6 +82,9 @@ impl Link {
             404 if error.message().contains(syncline_base::net::http::WRONG_PORT) => {
                 error.hint("correct the port in `follow` or --follow")
             }
+            404 if error.message().contains("has no database") => {
+                error.hint("name a database of that node, with --follow URL/NAME or with [databases.NAME]")
+            }
             _ => error,
         })
     }

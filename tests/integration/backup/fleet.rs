@@ -487,7 +487,7 @@ fn a_dropped_tenant_takes_no_database_back_and_is_not_back_without_its_backup() 
     node.wait_ready();
     let accepted = json!({"accept_loss": true});
     retry("it is dropped", || admin(node.admin, "DELETE", "/v1/databases/acme", &accepted));
-    wait_listed(&place, 0, "; 0 problems");
+    wait_listed(&place, 0, "; no problems");
     lose_disk(&mut node);
     fs::remove_file(&backup).unwrap();
     fs::rename(&away, &backup).unwrap();

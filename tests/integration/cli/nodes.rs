@@ -342,6 +342,7 @@ fn the_quorum_demo_survives_two_kills_and_prints_the_longest_pause() {
     let ports = Ports::reserve(DEMO_PORTS);
     let out = ok(&["demo", "quorum", "--port", &ports.port(0).to_string(), "--for", "1s"]);
     assert_eq!(out.matches("the next write waited").count(), 2, "{out}");
+    assert!(out.contains("again without --for") && !out.contains("Ctrl-C"), "{out}");
     assert!(
         out.contains("the longest pause was") && out.ends_with("all copies are equal\n"),
         "{out}"

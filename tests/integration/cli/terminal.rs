@@ -576,7 +576,7 @@ fn a_node_is_watched_through_a_pipe() {
     let mut node = node(dir.path(), "w");
     let admin = format!("http://{}", node.admin);
     for (arguments, here, away, back) in [
-        (&["--watch"][..], "main writer ok", "the node is unreachable", "the node is back"),
+        (&["--watch"][..], "main: writer, ok", "the node is unreachable", "the node is back"),
         (&["--watch", "--json"], "\"type\":\"status\"", "\"type\":\"away\"", "\"type\":\"status\""),
     ] {
         let mut child = command(&[&["status", &admin], arguments].concat())

@@ -198,6 +198,7 @@ fn a_read_replica_counts_for_nothing_and_finds_the_next_leader() {
     voters.assert_refused(3, "promote URL", "belongs to a cluster");
     voters.wait(leader, "three members", |status| members(status).len() == 3);
     voters.kill(leader);
+    voters.assert_refused(3, "promote URL --accept-loss", "is running");
     voters.insert(3, 2);
     voters.wait_rows(3, &[1, 2]);
 }

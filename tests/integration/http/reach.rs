@@ -55,6 +55,8 @@ const REACH: &[(Reach, &[&str])] = &[
             "/v1/databases/{db}/tables",
             "/v1/databases/{db}/statements",
             "/v1/databases/{db}/restore-points",
+            "/v1/databases/{db}/restore-points/find",
+            "/v1/databases/{db}/restore-points/activity",
             "/v1/databases/{db}/restore-points/verify",
             "/v1/node",
             "/v1/nodes",

@@ -126,11 +126,8 @@ for name in 'app.db', 'cache.db':
     let cluster_status = format!("syncline cluster status https://{a}");
     operator.waits_for(&cluster_status, "the command runs at a");
     assert_eq!(request(ports.address(6), "GET", "/", "").unwrap(), (200, "[2, 2]".into()));
-    operator.waits_for(&cluster_status, "the command runs at a; answers were held");
-    operator.waits_for(
-        &format!("syncline status https://{a}"),
-        "main: the command runs here (1 start)",
-    );
+    operator.waits_for(&cluster_status, "the command runs at a; answers have waited");
+    operator.waits_for(&format!("syncline status https://{a}"), "main: the command runs here\n");
     operator.waits_for(
         &format!("syncline status https://{b}"),
         "passes requests on to the command at a",

@@ -3,4 +3,5 @@
 mod commands;
 mod files;
 mod mirrors;
+mod replicas;
 mod running;

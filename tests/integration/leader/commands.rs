@@ -55,7 +55,7 @@ fn status_shows_both_roles_before_and_after_a_hand_over() {
     let dir = tempfile::tempdir().unwrap();
     let [a, b, _c] = three_nodes(dir.path(), "");
     expect(&["status", &admin(&a)], 0, &["leader", "followers(1)", "CONFIRMED", "counts"]);
-    expect(&["status", &admin(&b)], 0, &[&format!("follows http://{} (stream)", a.listen)]);
+    expect(&["status", &admin(&b)], 0, &[&format!("follows http://{}; the leader is", a.listen)]);
     expect(&["cluster", "status", &admin(&b)], 0, &["the leader is a", "MEMBER"]);
     expect(
         &["promote", &admin(&b), "--accept-loss"],

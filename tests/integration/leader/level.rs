@@ -32,7 +32,7 @@ fn the_last_of_two_machines_is_told_how_to_write_and_keeps_that_level() {
     assert!(!said.contains("no configuration needs a change"), "{said}");
     assert_says((exit, said), true, "cluster set URL --database main --acknowledge disk");
 
-    assert_says(set(&b, "disk"), true, "main acknowledges at disk");
+    assert_says(set(&b, "disk"), true, "main acknowledges writes at the level disk");
     assert_eq!(b.write(2, "").level, "disk");
     b.configure("acknowledge = 'all'");
     b.restart();
@@ -43,7 +43,7 @@ fn the_last_of_two_machines_is_told_how_to_write_and_keeps_that_level() {
     a.restart();
     assert_eq!(equal(&[&a, &b]), [1, 2, 3]);
     wait_finding(&b, "level-overridden");
-    assert_says(set(&b, "configured"), true, "main acknowledges at followers(1)");
+    assert_says(set(&b, "configured"), true, "main acknowledges writes at the level followers(1)");
     assert_eq!(b.write(4, "").level, "followers(1)");
     b.restart();
     assert_eq!(b.write(5, "").level, "followers(1)");
@@ -65,7 +65,7 @@ fn a_set_level_reaches_the_followers_and_ends_when_another_node_leads() {
     a.promote(false).unwrap();
     assert_eq!(a.write(2, "").level, "followers(1)");
 
-    assert_says(set(&a, "disk"), true, "at disk");
+    assert_says(set(&a, "disk"), true, "at the level disk");
     a.insert(3);
     // The follower may lack a write now, and has to know that.
     wait_until("b has stored the new list", || {

@@ -94,5 +94,7 @@ fn the_recipes_lead_from_a_file_to_a_failover() {
 
     let Walkthrough { operator, ports, .. } = &walk;
     // The export equals the copy, so the new mirror has not rebuilt it.
-    operator.waits_for(&format!("syncline status http://{}", ports.address(3)), "0 fills");
+    let status = format!("syncline status http://{}", ports.address(3));
+    let status = operator.waits_for(&status, "read the whole file");
+    assert!(!status.contains("from scratch"), "{status}");
 }

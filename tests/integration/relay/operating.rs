@@ -36,7 +36,7 @@ fn a_broker_that_is_away_costs_the_leader_nothing_and_shows_as_lag() {
     wait_until("both notice", || west.status()["state"] == "stale" && status_text(&east).0 == 1);
     let text = status_text(&east).1;
     assert!(
-        ["3 commits unpublished", "QUEUE_UNAVAILABLE", "DESTINATION"]
+        ["3 commits unpublished, the oldest for", "QUEUE_UNAVAILABLE", "DESTINATION"]
             .iter()
             .all(|it| text.contains(it)),
         "{text}"
@@ -79,7 +79,7 @@ fn a_dead_destination_raises_the_alarm_and_returns_by_diff() {
     (0..30).for_each(|_| drop(east.sql("UPDATE t SET v = randomblob(20000) WHERE id = 7")));
     wait_until("the alarm comes", || {
         east.logged().contains("outgrew keep_size")
-            && status_text(&east).1.contains("beyond the log")
+            && status_text(&east).1.contains("too far behind for the log")
     });
     wait_until("the log is within keep_size", || {
         let metrics = request(east.admin, "GET", "/metrics", "").unwrap().1;
@@ -90,7 +90,9 @@ fn a_dead_destination_raises_the_alarm_and_returns_by_diff() {
     });
     west.restart();
     equal(&[&east, &west]);
-    wait_until("it shows how it healed", || status_text(&west).1.contains("1 by diff, 0 in full"));
+    wait_until("it shows how it healed", || {
+        status_text(&west).1.contains("the rows that differed were fetched once\n")
+    });
     east.insert(0);
     equal(&[&east, &west]);
 }

@@ -57,6 +57,9 @@ pub struct ListedNode {
     pub admin: String,
     /// Its own names.
     pub hosts: Vec<String>,
+    /// Whether it only follows the other nodes, and is no member of their cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replica: bool,
 }
 
 /// A name that is safe as one part of a path, and between quotes in TOML and YAML.
@@ -92,6 +95,11 @@ impl Display for NodeName {
 }
 
 impl NodeList {
+    /// The nodes that are no read replicas.
+    pub fn members(&self) -> impl Iterator<Item = (&NodeName, &ListedNode)> {
+        self.nodes.iter().filter(|(_, node)| !node.replica)
+    }
+
     /// Whether `url` has TLS and a host that one of the certificates names.
     pub fn covers(&self, url: &str) -> bool {
         let Ok(target) = Target::read(url) else { return false };
@@ -135,7 +143,7 @@ impl ClusterFolder {
         let text = std::fs::read_to_string(&file).map_err(|error| unusable(&file, error))?;
         let list: NodeList =
             toml::from_str(&text).map_err(|error| unusable(&file, error.message()))?;
-        if list.nodes.is_empty() {
+        if list.members().next().is_none() {
             return Err(unusable(&file, "it lists no node"));
         }
         Ok(ClusterFolder { path: path.to_owned(), list })

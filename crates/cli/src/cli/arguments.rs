@@ -72,6 +72,10 @@ pub struct ServeArgs {
     /// Follows the node at this address (`http(s)://HOST:PORT[/DATABASE]`), with a copy in `--data-dir`.
     #[arg(long, value_name = "URL")]
     pub follow: Option<String>,
+    /// Keeps a follower's copy in this new file, which other programs can read with SQLite. Needs `--follow`, or a
+    /// follower's configuration.
+    #[arg(long, value_name = "FILE")]
+    pub copy_file: Option<PathBuf>,
     /// Mirrors this SQLite file, which an application keeps writing. With `--follow`: once this node is promoted.
     #[arg(long, value_name = "FILE")]
     pub mirror: Option<String>,

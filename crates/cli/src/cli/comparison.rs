@@ -14,7 +14,7 @@ use syncline_sync::endpoint::{SkippedKind, Traffic};
 use syncline_sync::{Event, NotCompared, Selection};
 
 use super::exit::{Exit, Failure};
-use super::output::{error_json, note, print_line, printable};
+use super::output::{error_json, note, print_line, printable, size};
 use crate::config::units;
 pub(crate) use syncline_base::quantity::{counted, number};
 
@@ -138,13 +138,18 @@ pub(crate) fn refused(error: Error, json: bool) -> Failure {
     }
 }
 
+/// `once`, or `3 times`.
+pub(crate) fn times(count: u64) -> String {
+    if count == 1 { "once".into() } else { format!("{} times", number(count)) }
+}
+
 /// Formats the elapsed time and the network traffic.
 pub(crate) fn cost(began: Instant, traffic: Traffic) -> String {
     let time = format!("{:.1} s", began.elapsed().as_secs_f64());
     match traffic.round_trips {
         0 => time,
         trips => {
-            format!("{time}, {trips} round trips, {} transferred", units::show_size(traffic.bytes))
+            format!("{time}, {trips} round trips, {} transferred", size(traffic.bytes))
         }
     }
 }
@@ -181,7 +186,7 @@ impl Progress {
     pub fn show(&mut self, event: &Event<'_>) {
         match event {
             Event::Estimate { tables, rows, bytes } if !self.quiet => {
-                let bytes = bytes.map(|b| format!(", {}", units::show_size(b))).unwrap_or_default();
+                let bytes = bytes.map(|b| format!(", {}", size(b))).unwrap_or_default();
                 let rows = if *rows > 0 {
                     format!(", about {}{bytes}", counted(*rows as usize, "row"))
                 } else {

@@ -90,6 +90,7 @@ const ROWS: &[Row] = &[
                 "Deploy to Kubernetes",
                 "--out cluster --kubernetes shop --image registry.example/syncline:1",
             ),
+            ("Add a read replica", "--out cluster --add --replica --node r=https://reports:8080"),
             ("Renew its certificates", "--out cluster --renew"),
         ],
     },
@@ -103,6 +104,10 @@ const ROWS: &[Row] = &[
             (
                 "Replicate a node on this machine",
                 "--data-dir b --follow http://127.0.0.1:8080 --listen 127.0.0.1:8180",
+            ),
+            (
+                "Keep a copy that sqlite3 and other tools can read",
+                "--data-dir b --follow http://127.0.0.1:8080 --listen 127.0.0.1:8180 --copy-file app.db",
             ),
         ],
     },

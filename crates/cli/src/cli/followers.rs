@@ -3,6 +3,7 @@
 use syncline_api::client::DatabaseStatus;
 use syncline_engine::{FollowerStatus, ReplicationStatus};
 
+use super::comparison::counted;
 use super::output::printable;
 use super::shell::table::align;
 
@@ -50,18 +51,40 @@ fn role(database: &DatabaseStatus, replication: &ReplicationStatus) -> String {
     let (level, leader) = (&database.acknowledge, leader.as_deref().unwrap_or("unknown"));
     match (leads(replication), source) {
         (true, _) if *degraded => {
-            format!("leads, degraded: acknowledges at disk, not {level}, until followers catch up")
+            format!(
+                "leads, degraded from the level {level}: until followers catch up, a write waits only for this node's disk"
+            )
         }
         (true, _) if database.mirror.is_some() && level != "quorum" => {
             "leads, and takes no writes from clients".into()
         }
         (true, _) if followers.is_empty() && database.queue.is_none() => {
-            format!("leads and acknowledges at {level}; no follower has joined")
+            format!("{}; no follower has joined", leads_at(level))
         }
-        (true, _) => format!("leads and acknowledges at {level}"),
-        (false, Some(source)) => format!("follows {source} ({ship}); the leader is {leader}"),
+        (true, _) => leads_at(level),
+        (false, Some(source)) if ship == "stream" => {
+            format!("follows {source}; the leader is {leader}")
+        }
+        (false, Some(source)) => {
+            format!("follows {source} (ship = {ship}); the leader is {leader}")
+        }
         (false, None) => "reaches no leader".into(),
     }
+}
+
+/// Names the acknowledge level, and says what it means.
+fn leads_at(level: &str) -> String {
+    let followers =
+        level.strip_prefix("followers(").and_then(|it| it.strip_suffix(')')?.parse().ok());
+    let awaited = match (level, followers) {
+        (_, Some(count)) => counted(count, "follower"),
+        ("memory", _) => "no disk".into(),
+        ("disk", _) => "this node's disk only".into(),
+        ("quorum", _) => "a majority of the copies".into(),
+        ("all", _) => "all followers".into(),
+        _ => return format!("leads at the level {level}"),
+    };
+    format!("leads at the level {level}: a write waits for {awaited}")
 }
 
 /// The listed followers. A follower has the list, but not their progress.
@@ -94,6 +117,15 @@ fn number(known: Option<u64>) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_level_comes_with_its_meaning() {
+        assert_eq!(
+            leads_at("followers(2)"),
+            "leads at the level followers(2): a write waits for 2 followers"
+        );
+        assert!(leads_at("disk").ends_with("this node's disk only"));
+    }
 
     #[test]
     fn a_degraded_leader_names_its_silent_and_joining_followers() {

@@ -137,9 +137,11 @@ fn on_this_machine(scheme: &str, listen: &str) -> String {
     format!("{scheme}://{}", listen.replace("0.0.0.0:", "127.0.0.1:").replace("[::]:", "[::1]:"))
 }
 
-/// The first node that accepts a connection, with those on this machine first.
+/// The first node that accepts a connection, with those on this machine first, and read replicas after the others.
 fn in_folder(folder: &ClusterFolder, port: Port) -> String {
-    let mut urls = Vec::from_iter(folder.list.nodes.values().map(|node| port.address_of(node)));
+    let mut nodes = Vec::from_iter(folder.list.nodes.values());
+    nodes.sort_by_key(|node| node.replica);
+    let mut urls = Vec::from_iter(nodes.into_iter().map(|node| port.address_of(node)));
     let short = |host: &str| host.split('.').next().unwrap_or_default().to_ascii_lowercase();
     let here = short(&host_name());
     urls.sort_by_key(|url| {

@@ -3,6 +3,7 @@
 use syncline_api::client::{DatabaseStatus, HostedQueue};
 use syncline_engine::{DestinationStatus, Finding, QueueStatus, WriterStatus, WritersStatus};
 
+use super::comparison::{counted, times};
 use super::output::printable;
 use super::shell::table::align;
 
@@ -16,29 +17,39 @@ pub(crate) fn describe(database: &DatabaseStatus) -> String {
     let Some(queue) = &database.queue else { return String::new() };
     let waiting = match queue.unpublished {
         Some(lag) => {
-            format!("{} commits unpublished ({})", lag.commits, lag.ms.map_or("-".into(), seconds))
+            let age = lag.ms.filter(|_| lag.commits > 0);
+            let age = age.map(|ms| format!(", the oldest for {}", seconds(ms))).unwrap_or_default();
+            format!("{} unpublished{age}", counted(lag.commits as usize, "commit"))
         }
         None if database.role == "writer" && database.writers.is_none() => {
             "nothing is published yet".into()
         }
         None if queue.unread_unknown => "an unknown number of records unread".into(),
-        None => format!("{} records unread", queue.unread),
+        None => format!("{} unread", counted(queue.unread as usize, "record")),
     };
     let mut lines = vec![format!("queue {}: {waiting}", queue.url)];
     lines.extend(queue.problem.clone().filter(|problem| *problem != database.note));
-    let [diff, full] = ["diff", "full"].map(|rung| database.healed.get(rung).copied().unwrap_or(0));
-    if queue.rereads + queue.resends + diff + full > 0 {
-        lines.push(format!(
-            "healed: {} by reading again, {} by resend, {diff} by diff, {full} in full",
-            queue.rereads, queue.resends
-        ));
-    }
+    lines.extend(repairs(database, queue));
     lines.extend(queue.warnings.iter().map(|warning| format!("warning: {warning}")));
     lines.iter().map(|line| format!("{}: {}\n", database.name, printable(line))).collect::<String>()
         + &database
             .writers
             .as_ref()
             .map_or_else(|| destinations(database, queue), |it| writers(&database.name, it))
+}
+
+/// How commits that were missing have arrived after all.
+fn repairs(database: &DatabaseStatus, queue: &QueueStatus) -> Option<String> {
+    let healed = |rung: &str| database.healed.get(rung).copied().unwrap_or(0);
+    let all = [
+        (queue.rereads, "the queue was read again"),
+        (queue.resends, "commits were sent again"),
+        (healed("diff"), "the rows that differed were fetched"),
+        (healed("full"), "all rows were fetched"),
+    ];
+    let done = all.iter().filter(|(count, _)| *count > 0);
+    let done = Vec::from_iter(done.map(|(count, what)| format!("{what} {}", times(*count))));
+    (!done.is_empty()).then(|| format!("to catch up, {}", done.join("; ")))
 }
 
 /// The topics that the node stores.
@@ -70,7 +81,7 @@ fn destinations(database: &DatabaseStatus, queue: &QueueStatus) -> String {
     let row = |it: &DestinationStatus| {
         let state = match it.lag.ms {
             _ if refuses(&it.node) => "conflicting history".into(),
-            None => "beyond the log".into(),
+            None => "too far behind for the log".into(),
             Some(_) if it.silent_ms > SILENT_MS.max(queue.silent_after_ms) => {
                 format!("silent for {} s", it.silent_ms / 1000)
             }
@@ -111,9 +122,30 @@ fn writers(database: &str, me: &WritersStatus) -> String {
             format!("all writers are equal: their tables have the digest {:.12}", me.digest)
         }),
         me.problem.as_deref().map(printable),
-        (me.conflicts > 0)
-            .then(|| format!("{} in conflict; see `syncline conflicts list`", me.conflicts)),
+        (me.conflicts > 0).then(|| {
+            let conflicts = counted(me.conflicts as usize, "conflict");
+            format!("{conflicts} to decide; see `syncline conflicts list`")
+        }),
     ];
     align(&["WRITER", "MERGED", "UNCONFIRMED", "STATE"], &rows)
         + &notes.iter().flatten().map(|note| format!("{database}: {note}\n")).collect::<String>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn only_the_repairs_that_happened_are_named() {
+        let described = |resends: u64, full: u64| {
+            let queue = json!({"url": "nats://q", "unread": 1, "resends": resends});
+            let status = json!({"name": "main", "queue": queue, "healed": {"full": full}});
+            describe(&serde_json::from_value(status).unwrap())
+        };
+        assert_eq!(described(0, 0), "main: queue nats://q: 1 record unread\n");
+        let repairs =
+            "main: to catch up, commits were sent again 2 times; all rows were fetched once\n";
+        assert!(described(2, 1).ends_with(repairs), "{}", described(2, 1));
+    }
 }

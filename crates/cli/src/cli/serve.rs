@@ -77,6 +77,7 @@ fn start(arguments: &ServeArgs) -> Outcome {
 
 fn flags(arguments: &ServeArgs) -> Vec<Flag> {
     let data_dir = arguments.data_dir.as_ref().map(|dir| dir.display().to_string());
+    let copy_file = arguments.copy_file.as_ref().map(|file| file.display().to_string());
     configure::given_flags([
         ("--data-dir", keys::DATA_DIR, data_dir),
         ("--listen", keys::LISTEN, arguments.listen.clone()),
@@ -84,6 +85,8 @@ fn flags(arguments: &ServeArgs) -> Vec<Flag> {
         ("--peer-listen", keys::PEER_LISTEN, arguments.peer_listen.clone()),
         ("--follow", keys::FOLLOW, arguments.follow.clone()),
         ("--mirror", keys::MIRROR_SOURCE, arguments.mirror.clone()),
+        // After `--follow`, which chooses the database.
+        ("--copy-file", keys::COPY_FILE, copy_file),
     ])
 }
 

@@ -244,9 +244,14 @@ fn placed(PlacedCopies { copies, open, unwell, holding }: &PlacedCopies) -> Stri
     for copy in holding {
         let name = printable(&copy.name);
         let list = quoting::command("syncline held list URL --database {}", &[&copy.name]);
-        out += &format!("{name}: {} held; see `{list}`\n", copy.held);
+        out += &format!("{name}: {}; see `{list}`\n", held_entries(copy.held));
     }
     out
+}
+
+pub(crate) fn held_entries(count: u64) -> String {
+    let entries = if count == 1 { "entry" } else { "entries" };
+    format!("{} held {entries} to replay or discard", number(count))
 }
 
 /// A database's cells.
@@ -269,7 +274,7 @@ pub(crate) fn row(database: &DatabaseStatus) -> Vec<String> {
 }
 
 /// How old its copy may be, in words.
-pub(crate) fn stale(database: &DatabaseStatus) -> String {
+fn stale(database: &DatabaseStatus) -> String {
     database.stale_ms.map_or("no copy".into(), |stale| format!("{stale} ms"))
 }
 
@@ -388,8 +393,9 @@ pub(crate) fn notes(database: &DatabaseStatus) -> String {
     }
     if database.held > 0 {
         out.push_str(&format!(
-            "{}: {} held; see `syncline held list`\n",
-            database.name, database.held
+            "{}: {}; see `syncline held list`\n",
+            database.name,
+            held_entries(database.held)
         ));
     }
     out
@@ -434,7 +440,7 @@ mod tests {
 
         main: look here
         main: reader r1 last reported version 41
-        main: 2 held; see `syncline held list`
+        main: 2 held entries to replay or discard; see `syncline held list`
         ");
     }
 

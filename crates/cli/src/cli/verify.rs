@@ -241,12 +241,19 @@ fn print_summary(counts: &Counts, databases: usize, as_json: bool) -> Result<(),
         line["databases"] = json!(databases);
         return Ok(print_line(line)?);
     }
-    let [equal, different, failed] =
-        [counts.equal, counts.different, counts.failed].map(|count| number(count as u64));
-    let databases = counted(databases, "database");
-    print_line(format_args!(
-        "copies of {databases}: {equal} equal, {different} different, {failed} failed"
-    ))?;
+    let all = [(counts.equal, "equal"), (counts.different, "different"), (counts.failed, "failed")];
+    let found = all.iter().filter(|(count, _)| *count > 0);
+    let found =
+        Vec::from_iter(found.map(|(count, what)| format!("{} {what}", number(*count as u64))));
+    if found.is_empty() {
+        print_line("there is no copy to verify")?;
+    } else {
+        print_line(format_args!(
+            "copies of {}: {}",
+            counted(databases, "database"),
+            found.join(", ")
+        ))?;
+    }
     if counts.different > 0 {
         note("  hint: `syncline verify --database NAME` at that node says how to repair its copy");
     }

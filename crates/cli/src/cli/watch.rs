@@ -20,10 +20,11 @@ use syncline_base::change::{Clock, SystemClock};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
+use super::comparison::counted;
 use super::exit::{Exit, Failure, Outcome};
 use super::followers;
 use super::output::{draw, printable, short, try_print};
-use super::status::{HEAD, fetch, node_findings, node_notes, notes, read, row, stale};
+use super::status::{HEAD, fetch, held_entries, node_findings, node_notes, notes, read, row};
 
 const EVERY: Duration = Duration::from_secs(1);
 /// How many seconds of lag are drawn.
@@ -178,15 +179,13 @@ impl WatchState {
         for database in self.status.iter().flat_map(|status| &status.databases) {
             let rate = self.histories.get(&database.name).map_or(0.0, |history| history.rate);
             out += &format!(
-                "{at} {} {} {} at {}.{}, {} behind, {} stale, {rate:.1} commits/s, {} held{}\n",
+                "{at} {}: {}, {}, epoch {}, version {}{}, {rate:.1} commits/s{}\n",
                 database.name,
                 database.role_name(),
                 database.state,
                 database.epoch(),
                 database.version(),
-                database.behind(),
-                stale(database),
-                database.held,
+                shortfalls(database),
                 super::mirror::summary(database) + &followers::summary(database),
             );
         }
@@ -362,6 +361,23 @@ impl Drop for Screen {
     }
 }
 
+/// What a copy lacks or holds back, as further items of its line.
+fn shortfalls(database: &DatabaseStatus) -> String {
+    let mut out = String::new();
+    if database.behind() > 0 {
+        out += &format!(", {} behind", counted(database.behind() as usize, "commit"));
+    }
+    match database.stale_ms {
+        None => out += ", no copy",
+        Some(0) => {}
+        Some(ms) => out += &format!(", up to {ms} ms old"),
+    }
+    if database.held > 0 {
+        out += &format!(", {}", held_entries(database.held));
+    }
+    out
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -427,5 +443,14 @@ mod tests {
         let lines = watched.lines();
         assert!(lines.contains("is back after 0 s") && lines.contains("0.0 commits/s"), "{lines}");
         assert!(!watched.lines().contains("back"));
+    }
+
+    #[test]
+    fn a_line_has_no_counts_of_nothing() {
+        let mut watched = WatchState::default();
+        watched.see(status(40, 0)).unwrap();
+        assert!(watched.lines().ends_with("version 40, 0.0 commits/s\n"), "{}", watched.lines());
+        watched.see(status(40, 70)).unwrap();
+        assert!(watched.lines().contains("version 40, up to 70 ms old,"), "{}", watched.lines());
     }
 }

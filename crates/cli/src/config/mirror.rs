@@ -68,7 +68,7 @@ pub(super) fn check(config: &Config) -> Vec<Error> {
     let mut found = files_used_twice(config);
     for database in &config.databases {
         found.extend(missing_source(config, database));
-        let conflicts = [check_preset(config, database), check_copy_file(database)];
+        let conflicts = [check_preset(config, database), check_copy_file(config, database)];
         for (what, hint) in conflicts.into_iter().flatten() {
             let message = format!("databases.{}: {what}", database.name);
             found.push(Error::invalid(codes::CONFIG_CONFLICT, message).hint(hint));
@@ -121,12 +121,17 @@ fn check_preset(config: &Config, database: &Database) -> Option<Conflict> {
     })
 }
 
-fn check_copy_file(database: &Database) -> Option<Conflict> {
+fn check_copy_file(config: &Config, database: &Database) -> Option<Conflict> {
     database.copy_file.as_ref()?;
+    let origin = &config.written.get(&keys::COPY_FILE.replace('*', &database.name))?.origin;
     Some(match () {
         () if database.working_copy == WorkingCopy::Memory => {
             ("a copy in memory has no file", "remove `working_copy` or `copy_file`")
         }
+        () if !database.own_disk && matches!(origin, Origin::Flag(_)) => (
+            "--copy-file is for a follower, and this node follows no other",
+            "add --follow URL, or -c with the folder of a node from `syncline init --add --replica`",
+        ),
         () if !database.own_disk => (
             "`copy_file` is for a node with a disk of its own",
             "set it on a follower: a node with follow = [\"http://HOST:PORT\"]",

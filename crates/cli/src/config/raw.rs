@@ -155,21 +155,51 @@ impl RawConfig {
         }
         for flag in &sources.flags {
             let raw = Raw::Text(flag.value.clone());
-            // A flag for a database has a URL, whose path may name it.
-            let named = Target::read(&flag.value)
-                .ok()
-                .and_then(|url| url.path.strip_prefix('/').map(String::from));
-            let database = named.or_else(|| written.databases.first().cloned());
-            written.put(
-                flag.key.replace('*', database.as_deref().unwrap_or("main")),
-                Setting { raw, origin: Origin::Flag(flag.flag) },
-            );
+            match written.database_of(flag) {
+                Ok(database) => written.put(
+                    flag.key.replace('*', &database),
+                    Setting { raw, origin: Origin::Flag(flag.flag) },
+                ),
+                Err(problem) => problems.push(problem),
+            }
         }
         written.read_secret_files(sources, problems);
         if written.databases.is_empty() && !written.has_cluster() {
             written.databases.push("main".into());
         }
         written
+    }
+
+    /// The database whose key a flag sets, if it sets a database's key.
+    fn database_of(&self, flag: &Flag) -> Result<String, Error> {
+        let first = self.databases.first().map_or("main", String::as_str);
+        if flag.key != keys::COPY_FILE {
+            // The path of a URL may name it.
+            let url = Target::read(&flag.value).ok();
+            let named = url.as_ref().and_then(|url| url.path.strip_prefix('/'));
+            return Ok(named.unwrap_or(first).into());
+        }
+        if self.databases.len() <= 1 {
+            return Ok(first.into());
+        }
+
+        // A file holds one database: the one that `--follow` has chosen, or else the default one.
+        let setting = |key: &str, name: &str| self.get(&key.replace('*', name));
+        let is_followed = |name: &&String| {
+            setting(keys::FOLLOW, name).is_some_and(|it| matches!(it.origin, Origin::Flag(_)))
+        };
+        let is_default = |name: &&String| {
+            setting(keys::DEFAULT, name)
+                .is_some_and(|it| it.raw == Raw::Bool(true) || it.raw == Raw::Text("true".into()))
+        };
+        let names = || self.databases.iter();
+        names().find(is_followed).or_else(|| names().find(is_default)).cloned().ok_or_else(|| {
+            let all = self.databases.join(", ");
+            let message = format!("{} holds one database, but this node has {all}", flag.flag);
+            Error::invalid(codes::CONFIG_CONFLICT, message).hint(
+                "leave the flag out, and set copy_file in the [databases.NAME] of your choice",
+            )
+        })
     }
 
     /// The databases, in the order in which they were written.

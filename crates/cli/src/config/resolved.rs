@@ -8,7 +8,9 @@ use syncline_base::error::Error;
 use syncline_base::net::Peers;
 use syncline_base::net::http::Target;
 use syncline_base::net::plain_link::PlainLinks;
-use syncline_engine::{ClusterOptions, DatabaseOptions, PlacedOptions, Replication, Role, Ship};
+use syncline_engine::{
+    ClusterOptions, DatabaseOptions, PlacedOptions, Replication, Role, Ship, leader_wait,
+};
 
 use super::raw::{Origin, Raw, RawConfig};
 use super::sections::{Auth, ClusterSection, Database, Limits, Node, Secret, Template, Tls};
@@ -190,10 +192,8 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
             .text(keys::CLUSTER_LEASE)
             .or(keys::find(keys::CLUSTER_LEASE).and_then(|key| key.default));
         if let Some(lease) = lease.and_then(units::duration).filter(|lease| !lease.is_zero()) {
-            written.set_default(
-                keys::FORWARD_WAIT.into(),
-                units::show_duration(lease.saturating_mul(5)),
-            );
+            written
+                .set_default(keys::FORWARD_WAIT.into(), units::show_duration(leader_wait(lease)));
         }
     }
     for (key, path) in keys::expand(&names) {

@@ -50,6 +50,20 @@ fn the_template_has_the_engines_defaults() {
 }
 
 #[test]
+fn the_flag_copy_file_is_for_the_followed_database_or_else_the_default_one() {
+    let file = "[databases.crm]\nfollow = ['http://a']\n[databases.shop]\nfollow = ['http://a']\ndefault = true";
+    let flag = |key, value: &str| Flag { flag: "--flag", key, value: value.into() };
+    for (follow, expected) in [(None, "shop"), (Some("http://b/crm"), "crm")] {
+        let mut from = sources(file);
+        from.flags.extend(follow.map(|url| flag(keys::FOLLOW, url)));
+        from.flags.push(flag(keys::COPY_FILE, "app.db"));
+        let databases = Config::load(&from).unwrap().databases;
+        let with_file = databases.iter().filter(|database| database.copy_file.is_some());
+        assert_eq!(Vec::from_iter(with_file.map(|database| &database.name)), [expected]);
+    }
+}
+
+#[test]
 fn without_a_file_there_is_one_writer_with_the_engines_defaults() {
     let config = load("");
     let database = &config.databases[0];

@@ -56,7 +56,7 @@ fn leaders_go_where_they_are_preferred_or_promoted() {
     assert_eq!(entry(node, "tenant_01")["prefer"], json!(["n1"]));
 
     let set = cluster.operate(0, "cluster set URL --acknowledge quorum");
-    assert_has(&set, "main acknowledges at quorum");
+    assert_has(&set, "main acknowledges writes at the level quorum");
     cluster.operate(0, "cluster set URL/tenant_00 --acknowledge all");
     retry("the level is in force", || {
         let status = cluster.operate(0, "cluster status URL --database tenant_00");

@@ -24,7 +24,7 @@ fn all_finds_a_corrupt_tenant_and_goes_on() {
     expect(0, &single.node, "database create ADMIN acme", &[]);
     sql(&single.node, "acme", "CREATE TABLE t AS SELECT 'hello' AS word");
     sql(&single.node, "acme", "CREATE INDEX words ON t (word)");
-    let summary = "copies of 3 databases: 3 equal, 0 different, 0 failed";
+    let summary = "copies of 3 databases: 3 equal\n";
     assert_has(&expect(0, &single.node, "verify ADMIN --all", &[]), summary);
     assert_eq!(
         objects(&expect(0, &single.node, "verify ADMIN/shop --json", &[]))[0]["outcome"],

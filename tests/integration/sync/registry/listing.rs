@@ -26,11 +26,11 @@ fn problems_come_first_and_end_when_they_are_repaired() {
         assert_eq!((&first["site"], &first["held"]), (&json!("south"), &json!(1)));
         assert!(first["last_comparison"].is_string(), "{first}");
         assert_finding(&first["findings"], "held", "site=south");
-        company.expect(0, "sites B --site site=north", "1 site, 0 with problems");
+        company.expect(0, "sites B --site site=north", "1 site, no problems");
 
         company.sql("south.db", "UPDATE t SET note = 'good'");
         company.expect(0, SOUTH, "");
-        company.expect(0, "sites B", "2 sites, 0 with problems");
+        company.expect(0, "sites B", "2 sites, no problems");
         company.expect(2, "sites B --site site=west --forget", "SITE_UNKNOWN");
         company.expect(0, "sites B --site site=south --forget", "");
         company.expect(0, "sites B", "1 site,");
@@ -124,5 +124,5 @@ fn a_table_that_only_other_sites_have_is_no_problem() {
         let first = company.first_listed();
         first["site"] == "north" && first["last_round"].is_string()
     });
-    company.expect(0, "sites B", "2 sites, 0 with problems");
+    company.expect(0, "sites B", "2 sites, no problems");
 }

@@ -46,7 +46,7 @@ fn the_tables_of_other_sites_are_checked_together() {
         summary["round_trips"].as_u64().expect(&printed)
     };
     assert_eq!(round_trips_with(0..1), round_trips_with(1..10));
-    company.expect(0, "sites B", "0 with problems");
+    company.expect(0, "sites B", "no problems");
 }
 
 /// The first lock stops the round's writes, and the second stops its reads.
@@ -82,6 +82,6 @@ fn a_site_reports_a_lock_while_its_round_still_waits() {
         server.sql(&centre, &format!("SELECT pg_terminate_backend(pid) {sleeper}"));
         holder.join().unwrap();
         assert!(sync.0.wait().unwrap().success(), "{mode}");
-        company.expect(0, "sites B", "0 with problems");
+        company.expect(0, "sites B", "no problems");
     }
 }

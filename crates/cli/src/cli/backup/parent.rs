@@ -206,7 +206,10 @@ impl<'a> Parent<'a> {
             print_line(summary)?;
         } else {
             let all = counted(self.databases.len(), "database");
-            let problems = counted(self.problems.len(), "problem");
+            let problems = match self.problems.len() {
+                0 => "no problems".into(),
+                count => counted(count, "problem"),
+            };
             print_line(format_args!("{all}: {}; {problems}", counts.join(", ")))?;
         }
         Ok(if is_whole { Exit::Yes } else { Exit::No })

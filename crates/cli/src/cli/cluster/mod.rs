@@ -206,9 +206,7 @@ async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome
         client.change_cluster(json!({"action": "remove", "node": name, "accept_loss": accept}))
     };
     wait::giving_up_copies(false, accept_loss, remove).await?;
-    print_line(format_args!(
-        "{name} is no longer a voter, and each database begins an epoch without it"
-    ))?;
+    print_line(format_args!("{name} is no longer a voter, and its databases continue without it"))?;
     note("  hint: stop it when `syncline cluster status` at another node no longer lists it");
     Ok(Exit::Yes)
 }

@@ -59,7 +59,7 @@ async fn acknowledge(client: &Client, arguments: &SetArgs, level: &str) -> Resul
             json!({"type": "acknowledge", "database": database, "acknowledge": written}),
         )?,
         Some(level) => print_line(format_args!(
-            "{database} acknowledges at {level}; a write survives {}",
+            "{database} acknowledges writes at the level {level}; a write survives {}",
             level.survives()
         ))?,
         None => print_line(format_args!(

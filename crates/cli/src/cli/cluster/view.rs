@@ -70,7 +70,7 @@ fn node_state(cluster: &ClusterStatus, node: &ClusterNode) -> String {
     let state = match () {
         () if !node.answers => "down",
         () if node.learner => "up, no vote",
-        () if !node.voter => "no voter",
+        () if !node.voter => "up, not in the cluster",
         () if cluster.manager.as_ref() == Some(&node.name) => "up, manager",
         () => "up",
     };

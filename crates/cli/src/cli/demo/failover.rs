@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::leader::{failed, step};
+use super::leader::{failed, invitation, step};
 use super::nodes::{Nodes, PUBLISHED};
 use crate::cli::arguments::DemoArgs;
 use crate::cli::cluster::view;
@@ -62,7 +62,7 @@ pub(crate) async fn show(arguments: &DemoArgs) -> Outcome {
     }
     demo.fail_over(2).await?;
     demo.fail_over(3).await?;
-    demo.invite().await?;
+    demo.invite(length.saturating_sub(begin.elapsed())).await?;
     sleep(length.saturating_sub(begin.elapsed())).await;
     load.shutdown().await;
     print_line(demo.count().await?)?;
@@ -105,15 +105,13 @@ impl FailoverDemo {
         ))?)
     }
 
-    async fn invite(&self) -> Result<(), Failure> {
+    async fn invite(&self, left: Duration) -> Result<(), Failure> {
         let ([first, second, _], admin) = (self.clients.ports, &self.nodes.all[0].admin_url);
-        step(
-            &format!("4. So far, {}", self.count().await?),
-            &format!(
-                "Ctrl-C stops all nodes and cleans up. Try:\n  curl -X POST http://127.0.0.1:{first}/bookings/mine\n  \
-                 curl http://127.0.0.1:{second}/\n  syncline promote {admin} --to a\n  {admin}/ in a browser"
-            ),
-        )
+        let commands = format!(
+            "curl -X POST http://127.0.0.1:{first}/bookings/mine\ncurl http://127.0.0.1:{second}/\n\
+             syncline promote {admin} --to a\n{admin}/ in a browser"
+        );
+        step(&format!("4. So far, {}", self.count().await?), &invitation(left, &commands))
     }
 
     /// Compares the clients' ledger with what the application has.

@@ -43,7 +43,7 @@ pub(crate) async fn show(arguments: &DemoArgs) -> Outcome {
     demo.kill_leader().await?;
     demo.promote(acknowledged).await?;
     demo.restart_old_leader().await?;
-    demo.invite()?;
+    demo.invite(length.saturating_sub(begin.elapsed()))?;
     demo.write_through(A, length.saturating_sub(begin.elapsed())).await?;
     demo.show_when_equal(&[A, B, C]).await?;
     print_line("all copies are equal")?;
@@ -107,12 +107,11 @@ impl LeaderDemo {
         self.show_when_equal(&[A, B, C]).await
     }
 
-    fn invite(&self) -> Result<(), Failure> {
+    fn invite(&self, left: Duration) -> Result<(), Failure> {
         let (sql, admin) = (&self.nodes.all[A].url, &self.nodes.all[B].admin_url);
-        let text = format!(
-            "a forwards their writes to b. Ctrl-C stops all nodes and cleans up. Try:\n  \
-             syncline shell {sql}\n  syncline status {admin} --watch\n  {admin}/ in a browser"
-        );
+        let commands =
+            format!("syncline shell {sql}\nsyncline status {admin} --watch\n{admin}/ in a browser");
+        let text = format!("a forwards their writes to b.\n{}", invitation(left, &commands));
         step("5. Clients of a need no new address", &text)
     }
 
@@ -167,6 +166,39 @@ pub(crate) fn step(title: &str, meaning: &str) -> Result<(), Failure> {
     Ok(print_line(format_args!("\n{title}\n   {}\n", meaning.replace('\n', "\n   ")))?)
 }
 
+/// Offers `commands`, one to a line, unless the time that is `left` is too short to try one.
+pub(crate) fn invitation(left: Duration, commands: &str) -> String {
+    const TIME_TO_TRY: Duration = Duration::from_secs(10);
+    // Without `--for`, a demo's length is `Duration::MAX`.
+    let is_endless = left > Duration::MAX / 2;
+    let commands = commands.replace('\n', "\n  ");
+    if is_endless {
+        format!("Ctrl-C stops the demo and cleans up. Until then, try:\n  {commands}")
+    } else if left >= TIME_TO_TRY {
+        format!(
+            "The demo stops and cleans up in {} s. Until then, try:\n  {commands}",
+            left.as_secs()
+        )
+    } else {
+        "Start the demo again without --for. It then keeps running, and shows commands to try."
+            .into()
+    }
+}
+
 pub(crate) fn failed(message: &str) -> Failure {
     Failure::new(Exit::No, codes::DEMO_FAILED, message, "")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_are_offered_only_while_there_is_time_for_them() {
+        let said = |left| invitation(left, "one\ntwo");
+        let endless = said(Duration::MAX - Duration::from_secs(9));
+        assert!(endless.starts_with("Ctrl-C") && endless.ends_with("\n  one\n  two"), "{endless}");
+        assert!(said(Duration::from_secs(50)).contains("in 50 s. Until then, try:\n  one"));
+        assert!(!said(Duration::from_secs(2)).contains("one"));
+    }
 }

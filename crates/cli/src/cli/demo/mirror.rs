@@ -11,7 +11,7 @@ use super::super::arguments::DemoArgs;
 use super::super::exit::{Exit, Failure, Outcome};
 use super::super::output::{print, print_line};
 use super::flights::{self, sqlite_failed};
-use super::leader::{render, step};
+use super::leader::{invitation, render, step};
 use super::nodes::{DATABASE_FILE, Nodes, REPLICA_FILE, new_folder};
 
 const MIRROR: usize = 0;
@@ -50,7 +50,7 @@ pub(crate) async fn show(arguments: &DemoArgs) -> Outcome {
     demo.write_for(pause).await?;
     demo.show_when_equal().await?;
     demo.outage(pause).await?;
-    demo.invite()?;
+    demo.invite(length.saturating_sub(begin.elapsed()))?;
     demo.write_for(length.saturating_sub(begin.elapsed())).await?;
     demo.show_when_equal().await?;
     print_line("all copies are equal")?;
@@ -93,7 +93,7 @@ impl MirrorDemo {
         self.show_when_equal().await
     }
 
-    fn invite(&self) -> Result<(), Failure> {
+    fn invite(&self, left: Duration) -> Result<(), Failure> {
         let quoted_folder = quoting::command("{}", &[&quoting::path(&self.folder)]);
         let admin = &self.nodes.all[MIRROR].admin_url;
         let text = format!(
@@ -101,7 +101,7 @@ impl MirrorDemo {
              sqlite3 -readonly {quoted_folder}/{REPLICA_FILE} 'SELECT * FROM airlines'\n\
              syncline status {admin}\n{admin}/ in a browser"
         );
-        step("4. Try it; Ctrl-C stops all nodes and cleans up", &text)
+        step("4. Try it yourself", &invitation(left, &text))
     }
 
     async fn write_for(&mut self, length: Duration) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use syncline_base::change::Value;
 use syncline_engine::ClusterStatus;
 
 use super::flights;
-use super::leader::{failed, step};
+use super::leader::{failed, invitation, step};
 use super::nodes::Nodes;
 use crate::cli::arguments::DemoArgs;
 use crate::cli::cluster::view;
@@ -47,7 +47,7 @@ pub(crate) async fn show(arguments: &DemoArgs) -> Outcome {
     demo.form().await?;
     demo.fail_over(2).await?;
     demo.fail_over(3).await?;
-    demo.report().await?;
+    demo.report(length.saturating_sub(begin.elapsed())).await?;
     demo.write_for(length.saturating_sub(begin.elapsed())).await?;
     demo.compare_copies().await
 }
@@ -96,7 +96,7 @@ impl QuorumDemo {
         Ok(print_line(format_args!("\n{name} was started again, and follows"))?)
     }
 
-    async fn report(&self) -> Result<(), Failure> {
+    async fn report(&self, left: Duration) -> Result<(), Failure> {
         let (node, count) = (&self.nodes.all[self.entry], self.acknowledged);
         let found = self.execute("SELECT count(*) FROM bookings").await?;
         if found.rows != [[Value::Integer(count)]] {
@@ -106,15 +106,16 @@ impl QuorumDemo {
             )));
         }
         let (sql, admin) = (&node.url, &node.admin_url);
+        let commands = format!(
+            "syncline shell {sql}\nsyncline cluster status {admin}\nsyncline promote {admin} --to a\n\
+             {admin}/ in a browser"
+        );
         step(
             &format!(
                 "4. All {count} acknowledged writes are there; the longest pause was {:.2} s",
                 self.longest_wait.as_secs_f64()
             ),
-            &format!(
-                "Ctrl-C stops all nodes and cleans up. Try:\n  syncline shell {sql}\n  syncline cluster status {admin}\n  \
-                 syncline promote {admin} --to a\n  {admin}/ in a browser"
-            ),
+            &invitation(left, &commands),
         )
     }
 

@@ -10,7 +10,7 @@ use super::super::output::{print, print_line};
 use super::super::queues::seconds;
 use super::super::shell::table::align;
 use super::flights;
-use super::leader::step;
+use super::leader::{invitation, step};
 use super::nodes::Nodes;
 
 const EAST: usize = 0;
@@ -56,10 +56,8 @@ pub(crate) async fn show(arguments: &DemoArgs) -> Outcome {
     show_when(&nodes, are_equal).await?;
 
     let (sql, admin) = (&nodes.all[WEST].url, &nodes.all[EAST].admin_url);
-    step(
-        "4. Try it; Ctrl-C stops all nodes and cleans up",
-        &format!("syncline shell {sql}\nsyncline status {admin}\n{admin}/ in a browser"),
-    )?;
+    let commands = format!("syncline shell {sql}\nsyncline status {admin}\n{admin}/ in a browser");
+    step("4. Try it yourself", &invitation(length.saturating_sub(begin.elapsed()), &commands))?;
     write_for(length.saturating_sub(begin.elapsed())).await?;
     show_when(&nodes, are_equal).await?;
     print_line("all copies are equal")?;

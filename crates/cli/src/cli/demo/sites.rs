@@ -15,7 +15,7 @@ use super::super::exit::{Exit, Failure, Outcome};
 use super::super::output::{print, print_line};
 use super::super::shell::table;
 use super::flights::sqlite_failed;
-use super::leader::{failed, step};
+use super::leader::{failed, invitation, step};
 use super::nodes::{check_ports, new_folder};
 
 const SITES: [&str; 3] = ["north", "south", "west"];
@@ -55,7 +55,7 @@ pub(crate) async fn show(arguments: &DemoArgs) -> Outcome {
     demo.refused_row().await?;
     tokio::time::sleep(pause).await;
     demo.corrected_row().await?;
-    demo.invite()?;
+    demo.invite(length.saturating_sub(begin.elapsed()))?;
     tokio::time::sleep(length.saturating_sub(begin.elapsed())).await;
     Ok(Exit::Yes)
 }
@@ -152,7 +152,7 @@ impl SitesDemo {
         self.compare_rows()
     }
 
-    fn invite(&self) -> Result<(), Failure> {
+    fn invite(&self, left: Duration) -> Result<(), Failure> {
         let text = format!(
             "{}\nsqlite3 north.db 'DELETE FROM orders WHERE id = 1'\n\
              SYNCLINE_TOKEN_FILE=north.token syncline {}\n\
@@ -160,7 +160,7 @@ impl SitesDemo {
             quoting::command("cd {}", &[&quoting::path(self.folder.path())]),
             self.sync_arguments("north")
         );
-        step("5. Try it; Ctrl-C stops the gateway and cleans up", &text)
+        step("5. Try it yourself", &invitation(left, &text))
     }
 
     fn add_orders(&self, site: &str, count: u32) -> Result<(), Failure> {

@@ -88,15 +88,10 @@ pub(crate) fn line(nodes: &[NodeSample], at: Duration) -> String {
     let writer = nodes[0].position.clone();
     let one = |node: &NodeSample| match (&node.position, node.role) {
         (None, _) => format!("{} down", node.name),
-        (Some(p), "writer") => format!("writer at {} digest {:.16}", p.version, p.digest),
+        (Some(p), "writer") => format!("writer at version {}, digest {:.16}", p.version, p.digest),
         (Some(p), _) => {
-            format!(
-                "{} at {} {} {}",
-                node.name,
-                p.version,
-                node.verdict(writer.as_ref()),
-                lag(node)
-            )
+            let after = node.lag.map(|_| format!(" after {}", lag(node))).unwrap_or_default();
+            format!("{} at {}, {}{after}", node.name, p.version, node.verdict(writer.as_ref()))
         }
     };
     let parts: Vec<String> = nodes.iter().map(one).collect();
@@ -169,7 +164,7 @@ mod tests {
             seen("reader", Some(9), "aa"),
             seen("reader", None, ""),
         ];
-        insta::assert_snapshot!(line(&nodes, Duration::from_secs(3)), @"[  3.0 s] writer at 9 digest aa | reader at 9 equal 1.5 ms | reader down");
+        insta::assert_snapshot!(line(&nodes, Duration::from_secs(3)), @"[  3.0 s] writer at version 9, digest aa | reader at 9, equal after 1.5 ms | reader down");
         insta::assert_snapshot!(full(&nodes, 5), @r"
         NODE    ADDRESS     VERSION  VERIFIED  LAG     DIGEST  IN STEP
         writer  http://h:1  9        1         -       aa      the source

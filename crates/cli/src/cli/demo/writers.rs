@@ -9,7 +9,7 @@ use super::super::conflicts;
 use super::super::exit::{Exit, Failure, Outcome};
 use super::super::output::{print, print_line};
 use super::super::shell::table::{align, render};
-use super::leader::{failed, step};
+use super::leader::{failed, invitation, step};
 use super::nodes::{DemoNode, Nodes};
 
 const START: [&str; 3] = [
@@ -98,12 +98,10 @@ pub(crate) async fn show(arguments: &DemoArgs) -> Outcome {
     show_losers(&nodes.all[2]).await?;
 
     let DemoNode { url, admin_url, .. } = &nodes.all[1];
-    step(
-        "5. Try it; Ctrl-C stops all nodes and cleans up",
-        &format!(
-            "syncline shell {url}\nsyncline conflicts list {admin_url}\n{admin_url}/ in a browser"
-        ),
-    )?;
+    let commands = format!(
+        "syncline shell {url}\nsyncline conflicts list {admin_url}\n{admin_url}/ in a browser"
+    );
+    step("5. Try it yourself", &invitation(length.saturating_sub(begin.elapsed()), &commands))?;
     tokio::time::sleep(length.saturating_sub(begin.elapsed())).await;
     nodes.wait_until("the writers are NOT equal", are_equal).await?;
     print_line("all copies are equal")?;

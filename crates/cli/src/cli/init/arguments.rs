@@ -24,9 +24,13 @@ pub struct InitArgs {
     /// node with the next name.
     #[arg(long, conflicts_with_all = ["hosts", "compose", "kubernetes"])]
     pub add: bool,
+    /// With --add: the nodes are read replicas. They follow the single node or the cluster, do not vote, and are never
+    /// elected.
+    #[arg(long)]
+    pub(super) replica: bool,
     /// Replaces the certificates of all nodes in an existing folder.
     #[arg(long)]
-    #[arg(conflicts_with_all = ["nodes", "add", "hosts", "zones", "admin_ports", "compose", "kubernetes"])]
+    #[arg(conflicts_with_all = ["nodes", "add", "replica", "hosts", "zones", "admin_ports", "compose", "kubernetes"])]
     pub renew: bool,
     /// A further name or IP address of all nodes, such as a load balancer's. May be given several times.
     #[arg(long = "host", value_name = "HOST")]

@@ -1,4 +1,5 @@
-//! What an added node takes from an existing node's configuration: the settings that must agree in a cluster.
+//! What an added node takes from an existing node's configuration: the settings that must agree in a cluster. A read
+//! replica takes the names of the databases, and the settings that decide how it serves them.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
@@ -12,6 +13,9 @@ use crate::config::is_managed_preset;
 
 /// The keys of a database that name one node's own files.
 const OWN_FILES: [&str; 3] = ["backing", "backing_file", "copy_file"];
+
+/// The keys of a database that a replica takes. It gets no backup, queue or source, nor their secrets.
+const REPLICA_KEYS: [&str; 4] = ["default", "foreign_keys", "transactions", "max_size"];
 
 #[derive(Default)]
 pub(crate) struct Inherited {
@@ -30,21 +34,39 @@ pub(crate) struct Inherited {
 }
 
 impl Inherited {
-    /// Reads the first of `nodes` that has a database in the cluster, because others may only vote.
-    pub fn read(folder: &ClusterFolder, nodes: &[&NodeName]) -> Result<Inherited> {
-        for node in nodes {
-            let config = read_config(folder, node)?;
-            if !managed_databases(&config).is_empty() {
-                return Inherited::of(folder, node, &config);
-            }
+    /// For a replica that follows all members of the folder. `nodes` are those whose configuration it may read.
+    pub fn for_replica(folder: &ClusterFolder, nodes: &[&NodeName]) -> Result<Inherited> {
+        let (node, config) = model_config(folder, nodes)?;
+        let mut databases = followed_databases(&config);
+        if databases.is_empty() {
+            let file = folder.path.join(node_file(node, CONFIG));
+            return Err(unusable(&file, "it has no database for a replica to follow")
+                .hint("a replica follows the cluster's [databases.NAME], so declare one there"));
         }
-        Inherited::of(folder, nodes[0], &read_config(folder, nodes[0])?)
+        let urls = Vec::from_iter(folder.list.members().map(|(_, node)| node.url.as_str()));
+        for database in databases.iter_mut().filter_map(|(_, database)| database.as_table_mut()) {
+            database.retain(|key, _| REPLICA_KEYS.contains(&key));
+            database.insert("follow".into(), urls.clone().into());
+        }
+
+        let mut names = Vec::from_iter(databases.keys().map(|name| format!("[databases.{name}]")));
+        let mut sections = Table::from_iter([("databases".into(), Value::Table(databases))]);
+        if let Some(limits) = config.get("limits") {
+            sections.insert("limits".into(), limits.clone());
+            names.push("[limits]".into());
+        }
+        let sections = format!(
+            "# A read replica. It follows the first of these nodes that reaches the leader.\n{sections}"
+        );
+        Ok(Inherited { sections, names, ..Inherited::default() })
     }
 
-    fn of(folder: &ClusterFolder, node: &NodeName, config: &Table) -> Result<Inherited> {
+    /// For a further member of the cluster.
+    pub fn for_member(folder: &ClusterFolder, nodes: &[&NodeName]) -> Result<Inherited> {
+        let (node, config) = model_config(folder, nodes)?;
         let mut inherited = Inherited::default();
         let mut sections = Table::new();
-        let databases = managed_databases(config);
+        let databases = managed_databases(&config);
         inherited.names.extend(databases.keys().map(|name| format!("[databases.{name}]")));
         inherited.has_secret = databases.values().any(|it| it.get("queue").is_some());
         inherited.has_mirrors = databases.values().any(|it| it.get("mirror").is_some());
@@ -81,6 +103,20 @@ impl Inherited {
         inherited.names.extend(inherited.files.keys().cloned());
         Ok(inherited)
     }
+}
+
+/// The first of `nodes` that has a database in the cluster, because others may only vote.
+fn model_config<'a>(
+    folder: &ClusterFolder,
+    nodes: &[&'a NodeName],
+) -> Result<(&'a NodeName, Table)> {
+    for node in nodes {
+        let config = read_config(folder, node)?;
+        if !managed_databases(&config).is_empty() {
+            return Ok((node, config));
+        }
+    }
+    Ok((nodes[0], read_config(folder, nodes[0])?))
 }
 
 fn read_config(folder: &ClusterFolder, node: &NodeName) -> Result<Table> {
@@ -125,6 +161,15 @@ fn managed_databases(config: &Table) -> Table {
         database.retain(|key, _| !OWN_FILES.contains(&key));
     }
     databases
+}
+
+/// The databases of a member's cluster, or all those of a single node, which has `main` if it names none.
+fn followed_databases(config: &Table) -> Table {
+    if config.contains_key("cluster") {
+        return managed_databases(config);
+    }
+    let named = config.get("databases").and_then(Value::as_table).filter(|it| !it.is_empty());
+    named.cloned().unwrap_or_else(|| Table::from_iter([("main".into(), Table::new().into())]))
 }
 
 /// The values of all keys `…_file`, at any depth.

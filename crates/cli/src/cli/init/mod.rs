@@ -1,4 +1,4 @@
-//! `init`: writes the [folder of a cluster](syncline_base::net::cluster_folder), adds nodes to it, and renews its certificates.
+//! `init`: writes the [folder of a cluster](syncline_base::net::cluster_folder), adds nodes or read replicas to it, and renews its certificates.
 //!
 //! Each of the three checks its input and makes all files in memory first, so a refusal leaves nothing behind.
 //!
@@ -42,6 +42,7 @@ pub(crate) use arguments::InitArgs;
 const LIST_HEAD: &str = "# The nodes of this folder. Commands read it through SYNCLINE_DIR; the nodes do not need it.\n\n";
 
 pub(crate) fn run(arguments: &InitArgs) -> Outcome {
+    plan::check_options(arguments)?;
     mirrors::check_options(arguments)?;
     let now = SystemTime::now();
     let validity = Validity { now, expires: now + DAY * u32::from(arguments.days) };
@@ -113,14 +114,14 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     let mut list = folder.list.clone();
     let nodes = plan::add_nodes(&mut list, arguments)?;
     // The list keeps the nodes that have left the cluster, whose folders may be gone.
-    let listed = &folder.list.nodes;
+    let members = || folder.list.members().map(|(name, _)| name);
     let has_folder = |name: &&NodeName| folder.path.join(name.as_str()).exists();
-    let mut sources = Vec::from_iter(listed.keys().filter(has_folder));
+    let mut sources = Vec::from_iter(members().filter(has_folder));
     if sources.is_empty() {
-        sources.extend(listed.keys().next());
+        sources.extend(members().next());
     }
     let first = *sources.first().expect("an open folder has a node");
-    let urls = Vec::from_iter(listed.values().map(|node| node.url.as_str())).join(", ");
+    let urls = Vec::from_iter(folder.list.members().map(|(_, node)| node.url.as_str())).join(", ");
     let shared = SharedFiles {
         authority: Authority::load(&folder)?,
         tokens: folder.read(node_file(first, TOKENS))?,
@@ -128,8 +129,14 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     };
 
     let mut changes = Changes::default();
-    let inherited = Inherited::read(&folder, &sources)?;
-    let membership = Membership::Joins(&urls, &inherited);
+    let inherited;
+    let membership = if arguments.replica {
+        inherited = Inherited::for_replica(&folder, &sources)?;
+        Membership::Replica(&inherited)
+    } else {
+        inherited = Inherited::for_member(&folder, &sources)?;
+        Membership::Joins(&urls, &inherited)
+    };
     let mut added = NodeList::default();
     for node in &nodes {
         shared.create_node(&mut changes, node, &list, membership, validity)?;
@@ -147,7 +154,8 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     if list.kubernetes.is_some() {
         let text =
             insert_below(&folder, kubernetes::FILE, kubernetes::NODES_LINE, &pod_files(&nodes))?;
-        let [before, after] = [listed.len(), list.nodes.len()].map(kubernetes::replicas_line);
+        let [before, after] =
+            [folder.list.nodes.len(), list.nodes.len()].map(kubernetes::replicas_line);
         let has_only_pods = kubernetes::has_only_pods(&list);
         if !has_only_pods && folder.path.join(kubernetes::WORKLOAD).exists() {
             let message = "the nodes of this folder are the numbered pods of its StatefulSet";

@@ -17,6 +17,8 @@ pub(crate) enum Membership<'a> {
     Founder(Option<&'a Mirrors>),
     /// It asks the nodes at these addresses, which commas separate.
     Joins(&'a str, &'a Inherited),
+    /// It is in none, and follows the other nodes.
+    Replica(&'a Inherited),
 }
 
 pub(crate) fn render(node: &NewNode, list: &NodeList, membership: Membership<'_>) -> String {
@@ -51,7 +53,9 @@ pub(crate) fn render(node: &NewNode, list: &NodeList, membership: Membership<'_>
         Membership::Founder(None) => main(
             "preset = \"quorum\"                    # a write is done when most copies have it",
         ),
-        Membership::Joins(_, inherited) => inherited.sections.clone(),
+        Membership::Joins(_, inherited) | Membership::Replica(inherited) => {
+            inherited.sections.clone()
+        }
     };
     let start = match membership {
         Membership::Founder(Some(_))
@@ -88,7 +92,7 @@ node_token_file = "{NODE_TOKEN}"       # what this node sends to the others
 
 fn cluster_section(list: &NodeList, membership: Membership<'_>) -> String {
     match membership {
-        Membership::Single => String::new(),
+        Membership::Single | Membership::Replica(_) => String::new(),
         Membership::Founder(_) => {
             let members =
                 list.nodes.iter().map(|(name, node)| format!("\"{name}\" = {:?}", node.url));

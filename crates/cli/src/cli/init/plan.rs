@@ -25,6 +25,16 @@ pub(crate) struct NewNode {
     pub zone: Option<String>,
 }
 
+pub(crate) fn check_options(arguments: &InitArgs) -> Result<()> {
+    if arguments.replica && !arguments.add {
+        let message =
+            "--replica needs --add, because a replica follows the nodes of an existing folder";
+        let hint = "if the folder exists, add --add; if not, first write it without --replica";
+        return Err(Error::invalid(codes::ARGUMENT_INVALID, message).hint(hint));
+    }
+    Ok(())
+}
+
 /// The list of a new folder, without its nodes.
 pub(crate) fn new_list(arguments: &InitArgs) -> Result<NodeList> {
     let mut list = NodeList { compose: arguments.compose, ..NodeList::default() };
@@ -54,7 +64,11 @@ pub(crate) fn add_nodes(list: &mut NodeList, arguments: &InitArgs) -> Result<Vec
         [] => return Err(invalid("--add names no node").hint("add --node NAME=https://HOST:PORT")),
         nodes => nodes.to_vec(),
     };
-    check_count(list.nodes.len(), given.len())?;
+    if arguments.replica {
+        check_takes_replicas(list)?;
+    } else {
+        check_count(list.members().count(), given.len())?;
+    }
     check_named(&given, "--zone", &arguments.zones)?;
     check_named(&given, "--admin-port", &arguments.admin_ports)?;
 
@@ -81,7 +95,7 @@ pub(crate) fn add_nodes(list: &mut NodeList, arguments: &InitArgs) -> Result<Vec
             node.admin_port = ports.free_below(&node.url);
             ports.claim(&node.name, &node.url, node.admin_port)?;
         }
-        let listed = listing(node, list)?;
+        let listed = listing(node, list, arguments.replica)?;
         list.nodes.insert(node.name.clone(), listed);
     }
     Ok(nodes)
@@ -95,11 +109,11 @@ fn next_nodes(list: &NodeList, numbered: fn(usize) -> (String, String)) -> Vec<(
     (0..).map(numbered).filter(is_free).take(if list.nodes.is_empty() { 3 } else { 1 }).collect()
 }
 
-fn listing(node: &NewNode, list: &NodeList) -> Result<ListedNode> {
+fn listing(node: &NewNode, list: &NodeList, replica: bool) -> Result<ListedNode> {
     let url = node.url.origin();
     let admin = Target { port: node.admin_port, ..node.url.clone() }.origin();
     let hosts = vec![node.url.host.clone()];
-    let mut listed = ListedNode { client: url.clone(), url, admin, hosts };
+    let mut listed = ListedNode { client: url.clone(), url, admin, hosts, replica };
     if (list.compose || list.kubernetes.is_some()) && !is_dns_name(&node.url) {
         return Err(invalid(format!(
             "other containers cannot reach {} at {}",
@@ -122,10 +136,20 @@ fn is_dns_name(url: &Target) -> bool {
     !url.is_loopback() && url.host.parse::<IpAddr>().is_err()
 }
 
+/// The Service would send the clients of the cluster to a replica too, whose reads may be stale.
+fn check_takes_replicas(list: &NodeList) -> Result<()> {
+    if list.kubernetes.is_some() {
+        return Err(invalid("this folder is for Kubernetes, where each of its pods is a member").hint(
+            "run `syncline serve --follow` in a workload of your own, with tls.ca and auth.node_token_file from the Secret `syncline`",
+        ));
+    }
+    Ok(())
+}
+
 fn check_count(existing: usize, new: usize) -> Result<()> {
     if existing == 1 {
         return Err(invalid("this folder is for a single node, which no other can join")
-            .hint("write a new folder with three nodes, and give one of them the data"));
+            .hint("--replica adds a read replica; for a cluster, write a new folder with three nodes, and give one of them the data"));
     }
     if existing == 0 && new == 2 {
         return Err(invalid("a cluster needs three nodes")

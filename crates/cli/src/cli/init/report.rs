@@ -43,7 +43,7 @@ impl Report {
                 print_line(json!({
                     "type": "node", "name": name, "folder": folder, "url": node.url,
                     "client": node.client, "admin": node.admin, "expires": expires,
-                    "copied": self.copied,
+                    "copied": self.copied, "replica": node.replica,
                 }))?;
             }
             return print_line(json!({"type": "next", "commands": next}));
@@ -70,6 +70,9 @@ impl Report {
         if arguments.kubernetes.is_some() && !kubernetes::has_only_pods(&self.list) {
             text += "These nodes are not the pods of a StatefulSet, so the folder has only their Secret.\n";
         }
+        if arguments.replica && !self.list.compose {
+            text += "To read a replica with SQLite's own tools, start it with --copy-file FILE.\n";
+        }
         if self.has_mirrors {
             text += &format!("\n{APPLICATION_NOTE}");
         }
@@ -95,7 +98,8 @@ impl Report {
 
     fn next_commands(&self, arguments: &InitArgs) -> Vec<String> {
         let folder = &arguments.out;
-        let first = &self.nodes[0];
+        let is_replica = |name: &&NodeName| self.list.nodes[*name].replica;
+        let first = self.nodes.iter().min_by_key(is_replica).expect("a report has a node");
         let mut admin = self.list.nodes[first].admin.clone();
         let mut commands = Vec::new();
         if let Some(namespace) = &self.list.kubernetes {
@@ -114,9 +118,10 @@ impl Report {
         }
         let absolute = std::path::absolute(folder).unwrap_or_else(|_| folder.clone());
         commands.push(quoting::command("export SYNCLINE_DIR={}", &[&absolute.display()]));
-        commands.push(match self.list.nodes.len() {
-            1 => quoting::command("syncline status {}", &[&admin]),
-            _ => quoting::command("syncline cluster status {}", &[&admin]),
+        let is_in_cluster = !is_replica(&first) && self.list.members().count() > 1;
+        commands.push(match is_in_cluster {
+            true => quoting::command("syncline cluster status {}", &[&admin]),
+            false => quoting::command("syncline status {}", &[&admin]),
         });
         commands
     }

@@ -149,10 +149,11 @@ fn list(arguments: &SitesArgs) -> Result<Exit> {
             }
         }
         obstacles.print()?;
-        print_line(format_args!(
-            "{}, {with_problems} with problems",
-            counted(sites.len(), "site")
-        ))?;
+        let all = counted(sites.len(), "site");
+        match with_problems {
+            0 => print_line(format_args!("{all}, no problems"))?,
+            some => print_line(format_args!("{all}, {some} with problems"))?,
+        }
     }
     Ok(if is_ok { Exit::Yes } else { Exit::No })
 }

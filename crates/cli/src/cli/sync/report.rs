@@ -176,7 +176,7 @@ fn verdict(report: &SyncReport, options: &SyncOptions) -> String {
             "not all was synced: see the reasons above\n".into()
         }
         () => format!(
-            "B still differs after {} rounds: another client writes to it, or a trigger or rule changes \
+            "B still differs after {} attempts: another client writes to it, or a trigger or rule changes \
              the synced rows; `diff` shows which rows\n",
             report.rounds
         ),
