@@ -3,13 +3,14 @@
 use std::fmt::Write;
 
 use super::results::{Fsync, Record, Results};
-use super::selection::{Line, Table};
+use super::selection::{Line, POSTGRESQL, RQLITE, Table};
 use crate::Result;
 
 /// The README's table begins with this text, and ends at the next empty line.
 pub const EXCERPT_START: &str = "| [measured](bench/RESULTS.md)";
 const COLUMNS: &str = "| Syncline | baseline | ratio |\n| --- | --: | --- | --: |";
-const README_COLUMNS: &str = "| Syncline | PostgreSQL |\n| --- | --: | --: |";
+const README_COLUMNS: &str =
+    "| Syncline | ratio to PostgreSQL | ratio to rqlite |\n| --- | --: | --: | --: |";
 const LOWEST_SHOWN: usize = 3;
 
 const INTRODUCTION: &str = "\
@@ -104,15 +105,20 @@ pub fn readme(readme: &str, results: &Results, tables: &[Table]) -> Result<Strin
     let (_, after) = rest.split_once("\n\n").ok_or("nothing follows the README's table")?;
     let cores = fact(results, "cores", Fsync::Native)?;
     let mut text = format!("{before}{EXCERPT_START} on {cores} cores {README_COLUMNS}\n");
-    for line in tables.iter().flat_map(|table| &table.lines) {
+    let lines = || tables.iter().flat_map(|table| &table.lines);
+    for line in lines().filter(|line| line.baseline != RQLITE) {
         let Some(title) = line.readme_title else { continue };
-        let Record { ours, baseline, .. } = line.native;
-        writeln!(text, "| {title} | {} | {} |", figure(ours), figure(baseline))?;
+        let ratio_to = |baseline| {
+            let pair = lines().find(|it| it.readme_title == Some(title) && it.baseline == baseline);
+            pair.map(|it| it.native.ratio_text()).unwrap_or_default()
+        };
+        let ours = figure(&line.native.ours);
+        writeln!(text, "| {title} | {ours} | {} | {} |", ratio_to(POSTGRESQL), ratio_to(RQLITE))?;
     }
     Ok(format!("{text}\n{after}"))
 }
 
-/// A cell's rate without the baseline's name, or its median without the other quantiles.
+/// A cell's rate, or its median without the other quantiles.
 fn figure(cell: &str) -> String {
     let words: Vec<&str> = cell.split_whitespace().collect();
     match words[..] {

@@ -3,6 +3,9 @@
 use super::results::{Fsync, Record, Results};
 use crate::Result;
 
+pub const POSTGRESQL: &str = "PostgreSQL";
+pub const RQLITE: &str = "rqlite";
+
 /// A table of the page.
 pub struct Section {
     pub title: &'static str,
@@ -18,7 +21,7 @@ pub struct Choice {
     /// The baseline's short name, which the row's baseline must contain.
     pub baseline: &'static str,
     has_delayed: bool,
-    /// The line's title in the README, in words that a newcomer knows. That table compares with PostgreSQL only.
+    /// The line's title in the README, in words that a newcomer knows. Lines with the same title share a row there.
     readme_title: Option<&'static str>,
 }
 
@@ -38,11 +41,15 @@ pub struct Table<'a> {
 }
 
 const fn both(title: &'static str, pattern: &'static str) -> Choice {
-    Choice { title, pattern, baseline: "PostgreSQL", has_delayed: true, readme_title: None }
+    Choice { title, pattern, baseline: POSTGRESQL, has_delayed: true, readme_title: None }
 }
 
 const fn native(title: &'static str, pattern: &'static str) -> Choice {
     Choice { has_delayed: false, ..both(title, pattern) }
+}
+
+const fn beside_rqlite(title: &'static str, pattern: &'static str) -> Choice {
+    native(title, pattern).beside(RQLITE)
 }
 
 impl Choice {
@@ -72,7 +79,9 @@ impl Choice {
 pub fn tables(results: &Results) -> Result<Vec<Table<'_>>> {
     let mut tables = Vec::new();
     let mut errors = Vec::new();
-    for section in SECTIONS {
+    // Without `BENCH_RQLITED`, a run has no such rows.
+    let has_rqlite = results.ranked().iter().any(|record| record.baseline.contains(RQLITE));
+    for section in SECTIONS.iter().filter(|it| has_rqlite || it.choices[0].baseline != RQLITE) {
         let mut lines = Vec::new();
         for choice in section.choices {
             match choice.line(results) {
@@ -159,6 +168,23 @@ pub const SECTIONS: &[Section] = &[
             )
             .beside("")
             .in_readme("pause in writes when the leader dies"),
+        ],
+    },
+    Section {
+        title: "Beside rqlite",
+        introduction: "rqlite also replicates SQLite behind an HTTP API. Both sides have their defaults, and `wrk` loads them. `wrk` takes\n\
+            less of the processors than the load generator above, so Syncline's rates differ too.",
+        choices: &[
+            beside_rqlite("inserts, 1 client", "rqlite: one node, inserts, 1 client")
+                .in_readme("durable inserts, 1 client"),
+            beside_rqlite("inserts, 64 clients", "rqlite: one node, inserts, 64 clients")
+                .in_readme("durable inserts, 64 clients"),
+            beside_rqlite("point reads, 16 clients", "rqlite: one node, point reads, 16 clients")
+                .in_readme("reads by key, 16 clients"),
+            beside_rqlite("three nodes, inserts, 1 client", "rqlite: three nodes, inserts, 1 client")
+                .in_readme("replicated inserts, 1 client"),
+            beside_rqlite("three nodes, inserts, 64 clients", "rqlite: three nodes, inserts, 64 clients"),
+            beside_rqlite("three nodes, point reads, 16 clients", "rqlite: three nodes, point reads, 16 clients"),
         ],
     },
     Section {

@@ -1,7 +1,7 @@
 use std::path::Path;
 
 use super::markdown::EXCERPT_START;
-use super::selection::{Choice, SECTIONS};
+use super::selection::{Choice, POSTGRESQL, RQLITE, SECTIONS};
 use super::*;
 
 /// Every row that the page needs, with the ratio 0.1 natively and 10 with the delay.
@@ -73,21 +73,31 @@ fn the_readme_shows_plain_rates_and_medians() {
     let rows =
         rows().replace("write, native | 4/s | 40/s  | 0.10", "write, native | p50 7 max 9 ms | |");
     let [_, _, readme] = texts(&rows).unwrap();
-    assert!(readme.contains("\n| durable inserts, 1 client | 4/s | 40/s |\n"), "{readme}");
-    assert!(readme.ends_with(" the leader dies | 7 ms |  |\n\nafter\n"), "{readme}");
+    assert!(readme.contains("\n| durable inserts, 1 client | 4/s | 0.10 | 0.10 |\n"), "{readme}");
+    assert!(readme.ends_with(" the leader dies | 7 ms |  |  |\n\nafter\n"), "{readme}");
     assert!(readme.starts_with("before\n\n|") && !readme.contains("stale"), "{readme}");
 }
 
 #[test]
-fn the_readme_compares_with_postgresql_and_shows_a_loss() {
+fn a_run_without_rqlite_has_no_figures_for_it() {
+    let others: Vec<_> =
+        rows().lines().filter(|it| !it.contains(RQLITE)).map(String::from).collect();
+    let [page, _, readme] = texts(&others.join("\n")).unwrap();
+    assert!(!page.contains(RQLITE), "{page}");
+    assert!(readme.contains("\n| durable inserts, 1 client | 4/s | 0.10 |  |\n"), "{readme}");
+}
+
+#[test]
+fn the_readme_compares_with_its_peers_and_shows_a_loss() {
     let results = Results::from_csv(read(CSV).as_bytes()).unwrap();
     let tables = selection::tables(&results).unwrap();
     let lines = tables.iter().flat_map(|table| &table.lines);
     let shown: Vec<_> = lines.filter(|line| line.readme_title.is_some()).collect();
     for line in &shown {
         let is_alone = line.native.baseline.is_empty();
-        assert!(is_alone || line.baseline == "PostgreSQL", "{}", line.title);
+        assert!(is_alone || [POSTGRESQL, RQLITE].contains(&line.baseline), "{}", line.title);
     }
+    assert!(shown.iter().any(|line| line.baseline == RQLITE), "run with BENCH_RQLITED");
     assert!(shown.iter().any(|line| line.native.ratio.is_some_and(|ratio| ratio < 1.0)));
 }
 
