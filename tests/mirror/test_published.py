@@ -135,8 +135,10 @@ def test_an_answer_without_a_new_commit_needs_no_request_to_the_store(scene):
 
 def test_no_listing_delays_an_answer(scene):
     store = scene.enter_context(Store())
-    machine = single(scene, store.location, files=ONE_FILE).start()
-    machine.wait_for_answer("/write/first")
+    machine = single(scene, store.location, files=ONE_FILE)
+    # A busy machine renews a short lease too late. Answers then rightly wait for a listing that finds no successor.
+    del machine.environment["SYNCLINE_LEASE_MS"]
+    machine.start().wait_for_answer("/write/first")
     is_listing, released = threading.Event(), threading.Event()
     scene.callback(released.set)
 

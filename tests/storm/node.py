@@ -55,6 +55,15 @@ class Node:
         self.running = True
         self.world.network.open(self)
 
+    def start_empty(self):
+        """After a lost disk. Beside a backup, an empty leader starts only if a node in `follow` has the database."""
+        overrides = self.overrides
+        if self.world.setup.has("leader|relay backup"):
+            follow = [other.proxy.url for other in self.world.others(self)]
+            self.overrides = overrides | {f"databases.{database}.follow": follow for database in self.world.databases}
+        self.start()
+        self.overrides = overrides
+
     def wait_until_open(self):
         def is_open():
             self.check_alive()

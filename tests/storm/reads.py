@@ -18,8 +18,8 @@ def open_session(node, database, level):
 
 def linearizable(node, database):
     began = time.monotonic()
-    # A cluster's default must pass the same check, unless a node runs the last release.
-    is_default = node.world.setup.has("quorum !previous") and random.random() < 0.7
+    # The default of a cluster's member must pass the same check, unless a node runs the last release.
+    is_default = node.world.setup.has("quorum !previous") and node in node.world.members and random.random() < 0.7
     with open_session(node, database, None if is_default else "linearizable") as session:
         rows = session.execute(COUNTERS, last=True)
     node.world.ledger.unchecked_reads.append(Read(database, node.name, began, time.monotonic(), rows))

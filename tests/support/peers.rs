@@ -4,11 +4,11 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::ops::{Deref, DerefMut};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value as Json, json};
 
-use super::process::{Node, execute, request};
+use super::process::{Node, execute, longest_request, request};
 use super::{retry, wait_until};
 
 pub const TABLE: &str = "CREATE TABLE t (id INTEGER PRIMARY KEY, v)";
@@ -155,7 +155,7 @@ impl Peer {
             body.len()
         );
         let (mut stream, mut response) = (TcpStream::connect(self.listen).unwrap(), String::new());
-        stream.set_read_timeout(Some(Duration::from_secs(90))).unwrap();
+        stream.set_read_timeout(Some(longest_request())).unwrap();
         stream.write_all(format!("{}\r\n\r\n{body}", head.trim_end()).as_bytes()).unwrap();
         stream.read_to_string(&mut response).unwrap();
         let (head, body) = response.split_once("\r\n\r\n").unwrap();

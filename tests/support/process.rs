@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 
 use super::ports::Ports;
 use super::program::PROGRAM;
-use super::retry;
+use super::{PATIENCE, retry, sized};
 
 /// One node.
 pub struct Node {
@@ -215,10 +215,15 @@ pub fn request(
     answer(stream)
 }
 
+/// How long a node may work on one request. Some statements of the long rounds write gigabytes.
+pub fn longest_request() -> Duration {
+    sized(PATIENCE, PATIENCE, 10 * PATIENCE)
+}
+
 /// Sends a request, and does not wait for its answer.
 pub fn ask(node: SocketAddr, method: &str, path: &str, body: &str) -> std::io::Result<TcpStream> {
     let mut stream = TcpStream::connect(node)?;
-    stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+    stream.set_read_timeout(Some(longest_request()))?;
     write!(
         stream,
         "{method} {path} HTTP/1.1\r\nhost: {node}\r\nconnection: close\r\n\

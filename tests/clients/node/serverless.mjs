@@ -149,7 +149,7 @@ await run({
 
   ...tokenTests({
     // This client passes on the message alone, without the status or the code.
-    reason: /401|AUTH_REQUIRED|this token is not among/,
+    reason: /401|AUTH_REQUIRED|the token is wrong/,
     open,
     read: (by) => named("%", by),
     writes: [
@@ -164,6 +164,9 @@ await run({
     await db.run(`INSERT INTO ${people} (name) VALUES ('lost with the node')`);
     restartNode();
     await refused(() => db.run("SELECT 1"), () => true);
+    // If that request reached the node, every statement fails up to and including ROLLBACK. If it found its connection
+    // closed, the client has left the transaction by itself.
+    await refused(() => db.exec("ROLLBACK"), ({ message }) => /ended with its session|no transaction is active|fetch failed/.test(message));
     await eventually(() => db.run(`INSERT INTO ${people} (name) VALUES ('after the restart')`));
     assert.deepEqual(await named("lost%"), []);
     assert.deepEqual(await named("after%"), ["after the restart"]);

@@ -74,16 +74,20 @@ fn after_a_restart_without_the_leader(is_destination: bool) -> (u16, String) {
     nodes.iter_mut().for_each(Node::start);
     let leader = nodes[A].listen;
     let created = retry("a write", || run(leader, "CREATE TABLE IF NOT EXISTS t (item)", &[]));
+    let count = |node| run(node, "SELECT count(*) FROM t", &[]).map(|answer| answer.numbers()[0]);
+    // A node's log begins with its first copy.
+    retry("the destination has its copy", || count(nodes[C].listen));
     run(leader, "INSERT INTO t VALUES ('tea')", &[]).unwrap();
     let feed = format!("/v1/databases/main/changes?after={}", created.receipt());
     let node = if is_destination { C } else { B };
     let address = nodes[node].listen;
     let read_feed = || request(address, "GET", &feed, "");
-    wait_until("the feed has it", || read_feed().is_ok_and(|(_, body)| body.contains("tea")));
+    retry("the feed has it", || {
+        read_feed().and_then(|(_, body)| if body.contains("tea") { Ok(()) } else { Err(body) })
+    });
 
     nodes[B].kill();
     run(leader, "INSERT INTO t VALUES ('piano')", &["Syncline-Timeout: 100ms"]).unwrap_err();
-    let count = |node| run(node, "SELECT count(*) FROM t", &[]).map(|answer| answer.numbers()[0]);
     wait_until("the destination has it", || count(nodes[C].listen) == Ok(2));
     [A, C].into_iter().for_each(|node| nodes[node].kill());
     nodes[node].start();

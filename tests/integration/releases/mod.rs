@@ -148,12 +148,21 @@ fn listed(name: &str, node: &Node) -> Vec<Json> {
 /// Later versions may add fields, so only the recorded ones count.
 #[track_caller]
 fn assert_recorded(found: &[Json], recorded: &Json) {
-    let recorded = recorded.as_array().unwrap();
-    assert!(!recorded.is_empty() && found.len() == recorded.len(), "{found:?}");
-    for (found, recorded) in found.iter().zip(recorded) {
-        for (field, value) in recorded.as_object().unwrap() {
-            assert_eq!(found[field], *value, "{field} of {found}");
+    assert!(!recorded.as_array().unwrap().is_empty());
+    let found = Json::from(found);
+    assert!(has_recorded(&found, recorded), "{found}\nlacks\n{recorded}");
+}
+
+fn has_recorded(found: &Json, recorded: &Json) -> bool {
+    match (found, recorded) {
+        (Json::Array(found), Json::Array(recorded)) => {
+            found.len() == recorded.len()
+                && found.iter().zip(recorded).all(|(a, b)| has_recorded(a, b))
         }
+        (Json::Object(_), Json::Object(fields)) => {
+            fields.iter().all(|(name, value)| has_recorded(&found[name], value))
+        }
+        _ => found == recorded,
     }
 }
 

@@ -5,7 +5,9 @@ use syncline_engine::{Database, DatabaseOptions};
 use super::answer;
 use crate::support::engine::{assert_equal, count, number, ok, options, reader_options, run};
 use crate::support::peers::{Peer, Site};
-use crate::support::{sized, wait_until};
+use crate::support::process::longest_request;
+use crate::support::sized;
+use crate::support::waiting::retry_within;
 
 const REFUSED: [&str; 1] = ["STATEMENT_MEMORY"];
 const ROLLED_BACK: &str = "TRANSACTION_ROLLED_BACK";
@@ -207,7 +209,10 @@ fn peak_mebibytes(node: &Peer) -> u64 {
 fn catch_up(follower: &Peer, leader: &Peer) {
     let position = |node: &Peer| node.status()["position"].clone();
     let wanted = position(leader);
-    wait_until("the follower has caught up", || position(follower) == wanted);
+    retry_within(longest_request(), "the follower has caught up", || match position(follower) {
+        reached if reached == wanted => Ok(()),
+        reached => Err(format!("it is at {reached}")),
+    });
 }
 
 #[test]

@@ -4,7 +4,7 @@ import shutil
 import time
 
 import runbook
-from checkpoint import checkpoint, containing
+from checkpoint import checkpoint, containing, read_feed
 from configuration import LEASE
 from waiting import eventually
 from workload import traffic, write
@@ -30,7 +30,9 @@ def replace_disk(world, node, clone=None):
                 world.insist("promote", *at(world.others(node)[0], database))
         if clone:
             clone.rename(node.folder)
-        node.start()
+            node.start()
+        else:
+            node.start_empty()
         node.wait_until_open()
         time.sleep(LEASE)
 
@@ -67,6 +69,12 @@ def reset(world, node, *options):
     world.insist("cluster reset", "-c", node.file, *options)
 
 
+def write_and_read_feed(world, node, database):
+    """Only the survivor's log reaches back, and a placed database may soon move to new copies alone."""
+    request = eventually("a write succeeds", lambda: write(world, node, "after the reset", database=database))
+    read_feed(world, database, request.id)
+
+
 @action("quorum", alone=True)
 def lose_majority(world):
     """Two disks are lost. One survivor has every write, another may lag, and the operator follows the hints."""
@@ -97,8 +105,10 @@ def lose_majority(world):
         hint = runbook.await_hint(world, survivor, rf"`syncline cluster reset (--without {late.name})`")
         reset(world, survivor, *hint[1].split())
         survivor.start()
-        eventually("a write succeeds", lambda: write(world, survivor, "without the lost node"))
+        write_and_read_feed(world, survivor, DATABASE)
     time.sleep(2 * LEASE)
     late.start()
     # This fails while a database is missing, or waits for the operator to accept a loss.
     world.insist("cluster recover", survivor.admin.url)
+    for database in world.databases:
+        write_and_read_feed(world, survivor, database)

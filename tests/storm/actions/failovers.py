@@ -125,7 +125,7 @@ def promote_lagging(world):
             # The follower would catch up by itself in the time that a command needs to start.
             eventually("it is promoted", partial(new.admin.call, "POST", f"/v1/databases/{DATABASE}/promote", {}))
             expect_kept(new, request)
-            old.start()
+            old.start_empty()
         checkpoint(world)
 
 
