@@ -17,7 +17,7 @@ fn reasons(voters: &Voters, i: usize) -> Vec<String> {
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn only_undone_writes_that_a_client_may_rely_on_wait_for_an_operator() {
-    let mut voters = Voters::configured(&[QUORUM; 3]).with_faults().started().with_table();
+    let mut voters = Voters::steady(&[QUORUM; 3]).with_faults().started().with_table();
     let old = voters.healthy();
     let (other, replica, address) = ((old + 1) % 3, 3, voters.group.nodes[old].listen);
     voters.group.add_follower(address);
@@ -71,6 +71,11 @@ fn an_undone_compact_needs_no_operator() {
     let voters = Voters::steady(&[settings.as_str(); 3]).with_faults().started().with_table();
     let old = voters.healthy();
     voters.operate(old, "compact URL");
+    // The next `compact` would wait for a follower that lacks this one's commit, and outlast the lease.
+    voters.group.wait_status(old, "both followers have reported the last commit", |status| {
+        let is_level = |i: usize| status["readers"][i]["position"] == status["position"];
+        is_level(0) && is_level(1)
+    });
     voters.cut(|from, to| from == old || to == old);
     voters.assert_refused(old, "compact URL", "OUTCOME_UNKNOWN");
     voters.insert((old + 1) % 3, 1);
@@ -82,7 +87,7 @@ fn an_undone_compact_needs_no_operator() {
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_replay_is_advised_for_writes_that_were_never_acknowledged() {
-    let voters = Voters::configured(&[QUORUM; 3]).with_faults().started().with_table();
+    let voters = Voters::steady(&[QUORUM; 3]).with_faults().started().with_table();
     let old = voters.healthy();
     voters.cut(|from, to| from == old || to == old);
     for _ in 0..2 {
