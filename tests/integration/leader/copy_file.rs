@@ -104,6 +104,18 @@ fn a_tools_write_is_removed_at_once_and_keeps_the_node_from_leading() {
     assert_eq!(b.ids(), [1, 99]);
 }
 
+/// The leader's own damage delays the repair here. Its death, or a large copy, would do the same.
+#[test]
+fn a_tools_write_that_was_found_but_not_yet_removed_keeps_the_node_from_leading() {
+    let site = Site::new();
+    let (mut a, b, file) = pair(&site);
+    a.change_file("INSERT INTO t VALUES (9, 0)");
+    damage(&file);
+    wait_until("the repair has failed", || b.status()["state"] == "source-damaged");
+    a.kill();
+    assert_eq!(b.promote(false).unwrap_err(), "LOSS_POSSIBLE");
+}
+
 /// A reader that may not write cannot create `-wal` and `-shm`, so they must outlast the node.
 #[test]
 fn the_group_may_read_all_three_files_also_while_the_node_is_down() {

@@ -245,14 +245,15 @@ impl Follower {
         Ok(version.filter(|_| version != self.counted_data_version))
     }
 
-    /// Whether another program has changed the rows of the `copy_file`. Blocks for a recount, if one is due.
+    /// Whether the copy's rows differ from its digest. Blocks for a recount, but only if there is a reason for doubt.
     pub fn has_foreign_rows(&mut self) -> Result<bool> {
-        let is_unknown = self.recount.is_some() || self.uncounted_data_version()?.is_some();
-        match &mut self.replica {
-            Some(replica) if is_unknown && self.shared.options.copy_file.is_some() => {
-                Ok(!replica.rows_match_digest()?)
-            }
-            _ => Ok(false),
+        let is_doubtful = self.shared.known_damage().is_some()
+            || (self.shared.options.copy_file.is_some() && self.recount.is_some())
+            || self.uncounted_data_version()?.is_some();
+        match self.replica.as_mut().filter(|_| is_doubtful).map(Replica::rows_match_digest) {
+            None => Ok(false),
+            Some(Err(error)) if error.kind() == Kind::Corrupt => Ok(true),
+            Some(is_equal) => Ok(!is_equal?),
         }
     }
 

@@ -43,7 +43,8 @@ use crate::state::{Shared, lock};
 /// How long a node may take to be sealed. A leader finishes its open transactions first.
 pub(crate) const SEAL_TIMEOUT: Duration = Duration::from_secs(40);
 
-pub(crate) const FOREIGN_ROWS: &str = "another program has changed rows in this node's copy_file";
+pub(crate) const FOREIGN_ROWS: &str =
+    "another program or a failing disk has changed rows in this node's copy";
 
 /// A promotion asks no more nodes than this.
 const MAX_NODES_ASKED: usize = 256;
@@ -178,13 +179,15 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<Vec<String>> {
     })
 }
 
-/// Whether a tool has written into the `copy_file`, which is then recorded as damage. A new leader would serve those
+/// Whether a follower has rows that no commit wrote, which is then recorded as damage. A new leader would serve those
 /// rows, and derive further rows from them.
 pub(crate) fn find_foreign_rows(database: &Database) -> Result<bool> {
-    let may_have = database.role() == Role::Reader && database.options().copy_file.is_some();
+    let shared = database.shared();
+    let may_have = database.role() == Role::Reader
+        && (shared.options.copy_file.is_some() || shared.known_damage().is_some());
     let has_some = may_have && database.with_follower(Follower::has_foreign_rows)?;
     if has_some {
-        database.shared().record_recount(Some(FOREIGN_ROWS.into()));
+        shared.record_recount(Some(FOREIGN_ROWS.into()));
     }
     Ok(has_some)
 }
