@@ -28,6 +28,16 @@ fn pair(site: &Site) -> (Peer, Peer, PathBuf) {
     (a, b, file)
 }
 
+/// The follower has every acknowledged write, so only its own rows can keep it from leading.
+fn promotable_pair(site: &Site) -> (Peer, Peer, PathBuf) {
+    let (a, file) = (site.leader(""), site.path("replica.db"));
+    let b = site.follower("b", &a, &key(&file));
+    a.wait_counted(1);
+    a.insert(1);
+    equal(&[&a, &b]);
+    (a, b, file)
+}
+
 fn reader(file: &Path) -> Connection {
     Connection::open_with_flags(file, OpenFlags::SQLITE_OPEN_READ_ONLY).unwrap()
 }
@@ -87,7 +97,7 @@ fn an_open_connection_sees_the_rows_of_a_rebuild() {
 #[test]
 fn a_tools_write_is_removed_at_once_and_keeps_the_node_from_leading() {
     let site = Site::new();
-    let (mut a, mut b, file) = pair(&site);
+    let (mut a, mut b, file) = promotable_pair(&site);
     damage(&file);
     wait_until("the running node has removed the row", || ids(&reader(&file)) == "1");
     b.stop();
@@ -100,15 +110,17 @@ fn a_tools_write_is_removed_at_once_and_keeps_the_node_from_leading() {
     assert_eq!(b.promote(false).unwrap_err(), "LOSS_POSSIBLE");
     b.promote(true).unwrap();
     assert_eq!(b.status()["state"], "source-damaged");
+    a.restart();
+    b.wait_counted(1);
     b.admin("verify", json!({"mode": "adopt"})).unwrap();
-    assert_eq!(b.ids(), [1, 99]);
+    assert_eq!(equal(&[&b, &a]), [1, 99]);
 }
 
 /// The leader's own damage delays the repair here. Its death, or a large copy, would do the same.
 #[test]
 fn a_tools_write_that_was_found_but_not_yet_removed_keeps_the_node_from_leading() {
     let site = Site::new();
-    let (mut a, b, file) = pair(&site);
+    let (mut a, b, file) = promotable_pair(&site);
     a.change_file("INSERT INTO t VALUES (9, 0)");
     damage(&file);
     wait_until("the repair has failed", || b.status()["state"] == "source-damaged");
