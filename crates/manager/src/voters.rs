@@ -205,6 +205,11 @@ impl Manager {
             if votes {
                 voter_ids.insert(contact.id.0);
             }
+            // A new learner asks again until it has the log, and each change of the membership restarts its snapshot.
+            self.raft.ensure_linearizable().await.map_err(unavailable)?;
+            if self.has_committed(&contact, &voter_ids) {
+                return Ok(());
+            }
             // Raft makes voters only of nodes that it knows. This adds a learner, or updates a node's address.
             let learner = ChangeMembers::SetNodes(BTreeMap::from([(contact.id.0, contact)]));
             self.raft.change_membership(learner, true).await.map_err(unavailable)?;
@@ -212,6 +217,14 @@ impl Manager {
         // `false`: a removed voter does not stay as a learner.
         self.raft.change_membership(voter_ids, false).await.map_err(unavailable)?;
         Ok(())
+    }
+
+    /// Whether the newest membership is committed, lists `node`, and has exactly these voters.
+    fn has_committed(&self, node: &Contact, voter_ids: &BTreeSet<u64>) -> bool {
+        let stored = self.membership();
+        *stored.log_id() <= self.raft.metrics().borrow().last_applied
+            && stored.membership().get_node(&node.id.0) == Some(node)
+            && stored.membership().get_joint_config()[..] == *std::slice::from_ref(voter_ids)
     }
 
     /// A change of voters takes two entries. This writes the second one if its author has gone.

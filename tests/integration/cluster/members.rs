@@ -2,12 +2,14 @@
 
 use std::fs;
 
+use rusqlite::{Connection, OpenFlags};
 use syncline_engine::ClusterStatus;
 
 use crate::support::group::Group;
 use crate::support::process::Node;
 use crate::support::retry;
 use crate::support::sickness::Sickness;
+use crate::support::tenants::index_of;
 use crate::support::voters::{QUORUM, Voters, has_recovered};
 
 /// Repeats a command until it fails with this text.
@@ -121,6 +123,28 @@ fn with_more_than_w_disks_gone_the_database_stops_and_asks() {
     voters.insert(follower, 3);
     voters.wait_rows(leader, &[2, 3]);
     voters.group.wait_status(leader, "the lost write is held", |status| status["held"] == 1);
+}
+
+/// A sixth node asks to join until it has the manager's snapshot, which each change of the membership begins anew.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn adding_a_learner_again_does_not_change_the_membership() {
+    let voters = Voters::steady(&[""; 6]).started_empty();
+    let status = voters.wait(0, "one learns", |status| {
+        status.manager.is_some() && status.nodes.iter().any(|it| it.learner)
+    });
+    let learner = status.nodes.iter().find(|it| it.learner).unwrap();
+    let manager = index_of(status.manager.as_ref().unwrap());
+    let file = voters.group.nodes[manager].folder().join("manager.raft");
+    let changes_after_adding = || -> i64 {
+        voters.operate(0, &format!("cluster add URL {}={}", learner.name, learner.url));
+        let log = Connection::open_with_flags(&file, OpenFlags::SQLITE_OPEN_READ_ONLY).unwrap();
+        let sql = "SELECT count(*) FROM log WHERE entry -> '$.payload.Membership' IS NOT NULL";
+        log.query_row(sql, [], |row| row.get(0)).unwrap()
+    };
+    let before = changes_after_adding();
+    assert!(before > 0);
+    assert_eq!(changes_after_adding(), before);
 }
 
 #[test]
