@@ -205,8 +205,9 @@ impl Manager {
             if votes {
                 voter_ids.insert(contact.id.0);
             }
-            // A new learner asks again until it has the log, and each change of the membership restarts its snapshot.
+            // A deposed leader must not answer from a membership that is out of date.
             self.raft.ensure_linearizable().await.map_err(unavailable)?;
+            // A new learner asks again until it has the log, and each change of the membership restarts its snapshot.
             if self.has_committed(&contact, &voter_ids) {
                 return Ok(());
             }
